@@ -6,7 +6,7 @@ Each writes one row into `demo_step` or `demo_tick`. These tables have no unique
 import time
 
 import sqlalchemy as sa
-from rota import App, Call, Context, NoRetry, ResultLost, Retry
+from rota import App, Call, Context, NoRetry, Retry
 
 TABLES = (
     "create table if not exists demo_step (key text not null, early text)",
@@ -16,7 +16,7 @@ STEP = "insert into demo_step values (:key, :early)"
 TICK = "insert into demo_tick values (:key, :tick, :catchup)"
 WRITTEN = sa.text("select key from demo_step where key in :keys").bindparams(sa.bindparam("keys", expanding=True))
 LATE = "late"
-"""The result of a member that returns it after its commit. A kill may lose it."""
+"""The result of a member that returns it some time after its block."""
 
 
 def batch_member(ctx: Context, key: str, hold: float = 0.0, adds: list[str] | None = None) -> str:
@@ -29,7 +29,7 @@ def batch_member(ctx: Context, key: str, hold: float = 0.0, adds: list[str] | No
 
 
 def committing_member(ctx: Context, key: str, hold: float) -> str:
-    """Commit the effect, and return the result `hold` seconds later."""
+    """Write the effect in a block, and return the result `hold` seconds later, which commits both."""
     with ctx.transaction() as connection:
         connection.execute(sa.text(STEP), {"key": key, "early": None})
     time.sleep(hold)
@@ -47,18 +47,15 @@ def dying_member(ctx: Context, key: str) -> str:
 
 def last_step(ctx: Context, key: str, results: dict[str, str]) -> None:
     """Write the effect, with all signs that it came early. `results` has the result of each member by the key of its effect."""
-    early, owed, lost = [], list(results.values()), 0
+    early, owed = [], list(results.values())
     for member in ctx.members():
-        try:
-            if not member.succeeded:
-                early.append(f"job {member.job_id} is {member.state}")
-            elif member.result in owed:
-                owed.remove(member.result)
-            else:
-                early.append(f"job {member.job_id} has the result {member.result!r}")
-        except ResultLost:
-            lost += 1
-    if owed != [LATE] * lost:
+        if not member.succeeded:
+            early.append(f"job {member.job_id} is {member.state}")
+        elif member.result in owed:
+            owed.remove(member.result)
+        else:
+            early.append(f"job {member.job_id} has the result {member.result!r}")
+    if owed:
         early.append(f"the results {owed} are missing")
     with ctx.transaction() as connection:
         if missing := results.keys() - set(connection.scalars(WRITTEN, {"keys": list(results)})):

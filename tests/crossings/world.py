@@ -245,7 +245,6 @@ class World:
         error = Suspend() if attempt.attempt.asleep else error
         self.tick()
         run, end = attempt.message.run, attempt.worker.end(attempt.attempt, None, error, defers=True)
-        end = end._replace(kind="succeeded") if end.kind == "completed" else end
         self.attempts.remove(attempt)
         self.say(f"  {run} ended with {error!r}: {end.kind}")
         self.tell("ended", run, error, end)

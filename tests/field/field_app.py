@@ -73,6 +73,11 @@ def die() -> NoReturn:
     raise AssertionError
 
 
+def die_after_commit(ctx: Context) -> None:
+    """Lets the process die once the handler has returned and its block has committed."""
+    ctx._attempt.block._committed = die
+
+
 @app.handler(retry=Retry(attempts=2, base=0.5))
 def held(ctx: Context, key: str, way: str) -> None:
     """Waits at the gate KEY-N, where N is the number of the execution, and then ends as `way` says."""
@@ -97,8 +102,10 @@ def dies(ctx: Context, key: str, when: str) -> None:
         insert(connection, ctx, key)
         if first and when == "before the commit":
             die()
-    if first and when == "before the ack":
+    if first and when == "after the block":
         die()
+    if first and when == "before the ack":
+        die_after_commit(ctx)
 
 
 @app.handler(retry=Retry(attempts=3, base=0.1))
@@ -217,4 +224,4 @@ def ends_and_dies(ctx: Context, key: str) -> None:
     """Has one effect, and kills its process right after the end of the run is stored."""
     with ctx.transaction() as connection:
         insert(connection, ctx, key)
-    die()
+    die_after_commit(ctx)

@@ -12,7 +12,7 @@ from rota.sched.model.attempts import Dispatch
 
 from tests.field.broker import ready_runs
 
-POINTS = ("before the effect", "before the commit", "before the ack", "never")
+POINTS = ("before the effect", "before the commit", "after the block", "before the ack", "never")
 
 
 def test_eoe_01_a_run_whose_worker_dies_between_effect_record_and_ack_has_one_effect(field):
@@ -30,7 +30,7 @@ def test_eoe_01_a_run_whose_worker_dies_between_effect_record_and_ack_has_one_ef
     effects = field.db.execute("select key, count(*) from field_effect group by key").fetchall()
     assert dict(effects) == dict.fromkeys(POINTS, 1)
     # Only uncommitted runs are executed again. Before the ack, the end is already in the ledger.
-    assert field.executions("before the effect") == field.executions("before the commit") == 2
+    assert [field.executions(point) for point in POINTS[:3]] == [2, 2, 2]
     assert field.executions("before the ack") == 1
     assert field.value("select count(distinct (key, idempotency_key)) from field_seen") == len(POINTS)
     field.until("the copies to be settled", lambda: unsettled(field) == 0)

@@ -25,6 +25,8 @@ from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.transaction import transaction
 from rota.sched.timing.schedule import Once, after, every
 
+from tests.store.stores import amend
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -336,11 +338,11 @@ def test_the_last_step_reads_a_death_even_if_a_redrive_follows_its_start(batches
     assert [(each.state, each.reason) for each in batches.client.members(last)] == [("dead", "it failed")]
 
 
-def test_the_job_waits_for_the_end_of_a_handler_that_goes_on_after_its_commit(batches: Batches) -> None:
+def test_the_job_waits_for_a_handler_of_0_6_that_goes_on_after_its_commit(batches: Batches) -> None:
     last = batches.submit("a", "b")
     batches.start()
-    batches.end("a b", goes_on=True)
-    batches.end("a", "completed")
+    batches.end("a b")
+    amend(batches.house, batches.running["b"], "goes_on = true")
     assert batches.start() == []
     batches.house.lose(batches.scheduler, batches.worker)
     batches.worker = batches.house.join("worker")
@@ -353,7 +355,7 @@ def test_the_job_waits_for_a_result_that_follows_the_commit_unless_its_worker_di
     batches.start()
     batches.end("a b", result=NO_RESULT)
     assert batches.start() == []
-    batches.end("a", "completed", result="7")
+    amend(batches.house, batches.running["a"], "result = '7'")
     assert batches.start() == []
     batches.house.lose(batches.scheduler, batches.worker)
     batches.worker = batches.house.join("worker")
@@ -519,7 +521,7 @@ def test_the_step_for_large_batches_decides_as_a_look_does(batches: Batches, las
     batches.client.redrive(batches.id_of("a"))
     batches.start()
     batches.end("a")
-    batches.end("b", "completed", result="8")
+    amend(batches.house, batches.running["b"], "result = '8'")
     assert advance() == (2, [], [])
     batches.end("d", last_end)
     assert advance() == ((1, [last], []) if last_end == "succeeded" else (1, [], [last]))

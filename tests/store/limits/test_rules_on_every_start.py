@@ -8,7 +8,7 @@ import pytest
 from rota import Client, Limit, Submission, UsageError
 from rota.sched.base.ids import RunKey
 from rota.sched.client.redrive import redriving
-from rota.sched.model.attempts import End
+from rota.sched.model.attempts import NO_RESULT, End
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.job import Call
 from rota.sched.model.limits import PauseLimit, SetLimit
@@ -20,7 +20,7 @@ from rota.sched.store.conformance.limits import _Gate
 from rota.sched.store.postgres.reading import lists
 from rota.sched.timing.schedule import after, every
 
-from tests.store.stores import drive, on_every_store
+from tests.store.stores import amend, drive, on_every_store
 
 SEND = Call("send", {}, "mail")
 
@@ -169,12 +169,12 @@ def test_the_list_of_today_has_a_run_once_although_its_result_comes_meanwhile(wa
     monkeypatch.setattr(lists, "BLOCKS", 1)
     way.client.submit_many([SEND] * 90)
     runs = way.begin()
-    way.house.run(way.house.store.settle([End(run.key, run.fence, "succeeded", goes_on=True) for run in runs]))
+    way.house.run(way.house.store.settle([End(run.key, run.fence, "succeeded", result=NO_RESULT) for run in runs]))
     seen, by_id = [], {run.key.job_id: run for run in runs}
     today = datetime.fromisoformat(way.client.status().now).astimezone(UTC).date()
     for row in way.client.runs(day=today):
         seen.append(row["job_id"])
-        way.end(by_id[row["job_id"]], "completed", result=f'"{"x" * 300}"')
+        amend(way.house, by_id[row["job_id"]], f"result = '{10**300}'")
     assert sorted(seen) == sorted(by_id)
 
 

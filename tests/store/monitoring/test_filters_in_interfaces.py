@@ -353,15 +353,7 @@ def test_a_name_with_a_space_at_its_end_is_another_name(place, client, which):
 def test_the_page_of_a_job_offers_no_redrive_of_a_run_that_has_taken_effect(place):
     house = place.house
     plain, (*_, run) = end(house, "dead", "no"), house.started()
-    late = End(
-        run.key,
-        run.fence,
-        "completed",
-        "later",
-        error='{"type": "OSError", "after_commit": true}',
-        failed_after_commit=True,
-    )
-    for each in (End(run.key, run.fence, "succeeded"), late):
-        house.run(house.store.settle([each]))
+    error = '{"type": "OSError", "after_commit": true}'  # as a worker of 0.6 stores it
+    house.run(house.store.settle([End(run.key, run.fence, "dead", "later", error=error)]))
     found = pages(place.url, f"/job?id={plain}", f"/job?id={run.key.job_id}")
     assert [(len(buttons(page, "redrive")), len(buttons(page, "discard"))) for page in found] == [(1, 1), (0, 1)]

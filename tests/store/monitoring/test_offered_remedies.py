@@ -2,7 +2,6 @@
 
 import pytest
 from rota import Refused, after, every
-from rota.sched.model.attempts import End
 from rota.sched.model.job import Call
 
 from tests.store.limits.test_rules_on_every_start import SEND, way
@@ -68,16 +67,7 @@ def test_a_new_worker_counts_before_a_scheduler_has_seen_it(way):
 def failed_after_commit(way):
     job = way.client.submit(SEND)
     (run,) = way.begin()
-    late = End(
-        run.key,
-        run.fence,
-        "completed",
-        "x",
-        error='{"type": "OSError", "after_commit": true}',
-        failed_after_commit=True,
-    )
-    for each in (End(run.key, run.fence, "succeeded"), late):
-        way.house.run(way.house.store.settle([each]))
+    way.end(run, "dead", error='{"type": "OSError", "after_commit": true}')  # as a worker of 0.6 stores it
     return job.id
 
 

@@ -7,6 +7,7 @@ import pytest
 from rota import after, at
 from rota.sched.model import order
 from rota.sched.model.limits import SetLimit
+from rota.sched.store.postgres.fragments import PAST
 from rota.sched.store.status import summary
 
 from tests.store.order import test_order
@@ -27,14 +28,32 @@ def stuck(line):
     return {each["order_key"]: each["why"] for each in line.client.status().stuck_keys}
 
 
-def fail_after_commit(line):
-    line.house.keep_house()
-    line.end(1, "completed", reason="late", error='{"after_commit": true}', failed_after_commit=True)
+def commit_as_0_6(line, n):
+    """Completes a run as a worker of 0.6 does whose handler goes on."""
+    own = f"job_id = '{line.jobs[n]}'"
+    if line.place.store.dialect == "postgresql":
+        line.place.sql(f"""with gone as (delete from rota.run where {own} returning *)
+            insert into rota.history ({PAST}, ended_at, outcome, goes_on) select {PAST}, now(), 'succeeded', true from gone""")
+    else:
+        line.place.sql(f"update rota_run set state = 'succeeded', ended_at = begun_at, goes_on = true where {own}")
+
+
+@on_every_store
+def test_the_next_job_waits_for_a_handler_of_0_6_that_goes_on_until_its_worker_is_lost(line):
+    line.submit(1, 2)
+    assert line.begin() == [1]
+    commit_as_0_6(line, 1)
+    line.house.recover(line.scheduler)
+    assert line.begin() == []
+    line.house.lose(line.scheduler, line.worker)
+    line.worker = line.house.join("worker")
+    line.house.recover(line.scheduler)
+    assert line.begin() == [2]
 
 
 @on_every_store
 @pytest.mark.parametrize("way", ["cancel", "replace"])
-@pytest.mark.parametrize("death", ["last attempt", "after its commit", "lost workers"])
+@pytest.mark.parametrize("death", ["last attempt", "lost workers"])
 def test_a_job_that_was_called_off_dies_without_blocking_its_key(line, way, death):
     line.submit(1, key="first")
     line.submit(2)
@@ -42,25 +61,12 @@ def test_a_job_that_was_called_off_dies_without_blocking_its_key(line, way, deat
     call_off(line, way)
     if death == "last attempt":
         line.end(1, "dead")
-    elif death == "after its commit":
-        assert line.after(1, goes_on=True) == []
-        fail_after_commit(line)
     else:
         line.place.sql(f"update {line.table('run')} set losses = 100")
         line.house.lose(line.scheduler, line.worker)
         line.worker = line.house.join("worker")
     assert line.client.get(line.jobs[1]).state == "dead"
     assert (line.client.status().blocked_keys["count"], line.begin()) == (0, [2])
-
-
-@on_every_store
-def test_a_job_that_is_replaced_after_its_commit_dies_without_blocking_its_key(line):
-    line.submit(1, key="first")
-    assert (line.begin(), line.after(1, goes_on=True)) == ([1], [])
-    call_off(line, "replace")
-    assert line.begin() == []
-    fail_after_commit(line)
-    assert line.begin() == [3]
 
 
 @on(POSTGRES)
@@ -113,7 +119,7 @@ def test_the_status_says_why_each_key_is_stuck(line, monkeypatch):
         line.submit(n, order_key=key)
     line.begin()
     line.end(0, "dead")
-    line.end(2, goes_on=True)
+    commit_as_0_6(line, 2)
     for n in (3, 4, 5):
         line.end(n, "retry", seconds=600.0, redispatch=True)
     line.client.pause(line.jobs[4])

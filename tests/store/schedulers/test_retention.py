@@ -21,7 +21,7 @@ from rota.sched.store.transaction import transaction
 from tests.clock import clock_of
 from tests.field.conftest import make_role  # noqa: F401 - a fixture
 from tests.store.conftest import PostgresTestbed
-from tests.store.stores import on_every_store
+from tests.store.stores import amend, on_every_store
 from tests.waiting import until
 
 pytestmark = pytest.mark.tier("core")
@@ -256,23 +256,6 @@ def test_retention_catches_up_after_two_weeks_without_a_scheduler(clock):
         assert days[-1] == "20310528"
 
 
-@pytest.mark.parametrize("days", [1, 9])
-@pytest.mark.parametrize("first", [None, NO_RESULT])
-def test_a_result_that_comes_after_midnight_is_stored(clock, days, first):
-    with closing(PostgresTestbed(clock.url)) as bed, closing(House(bed)) as house:
-        house.run(make_history())
-        house.submit(house.job(), house.job())
-        runs = house.begin(house.join("worker"), *house.claim(house.join()))
-        for run in runs:  # the second ends today
-            house.run(house.store.settle([End(run.key, run.fence, "succeeded", result=first)]))
-            clock.set(THEN + timedelta(days=days))
-        before = [house.shown(run.key.job_id).history[0] for run in runs]
-        assert [row["late_result"] for row in before] == [first and "pending"] * 2
-        house.run(house.store.settle([End(run.key, run.fence, "completed", result="1") for run in runs]))
-        after = [house.shown(run.key.job_id).history[0] for run in runs]
-        assert after == [row | {"result": 1, "late_result": None} for row in before]
-
-
 def test_the_list_of_yesterday_has_a_run_once_although_its_result_comes_meanwhile(clock, monkeypatch):
     monkeypatch.setattr(lists, "DAY_PAGE", 20)
     monkeypatch.setattr(lists, "BLOCKS", 1)
@@ -285,7 +268,7 @@ def test_the_list_of_yesterday_has_a_run_once_although_its_result_comes_meanwhil
         seen = []
         for row in client.runs(day=THEN.date()):
             seen.append((run := runs[row["job_id"]]).key.job_id)
-            house.run(house.store.settle([End(run.key, run.fence, "completed", result=f'"{"x" * 300}"')]))
+            amend(house, run, f"""result = '"{"x" * 300}"'""")
         assert sorted(seen) == sorted(runs)
         assert {row["result"] for row in client.runs(day=THEN.date())} == {"x" * 300}
 

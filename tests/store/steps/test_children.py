@@ -164,10 +164,16 @@ def test_a_caller_can_get_all_outcomes(shop, day):
         calls = [day.call(1), day.call(2), (day.call(3), after("1d")), large.call()]
         found = ctx.call_all("days", calls, return_exceptions=True)
         ctx.sleep("rest", 1)
-        return [getattr(each, "outcome", None) or each.day for each in found], isinstance(found[-1], ResultLost)
+        return [[getattr(each, "outcome", None) or each.day for each in found], isinstance(found[-1], ResultLost)]
 
-    large, shop.failing = child(shop, lambda: "x" * 70_000, name="large"), {2}
+    large, shop.failing = child(shop, lambda: None, name="large"), {2}
     job = shop.submit(flow)
+    assert shop.run() == ["sleep"]
+    for attempt in shop.begin():
+        if attempt.handler.name == "large":  # a worker of 0.6 drops a large result, and stores why
+            shop.house.run(shop.place.store.settle([attempt.end("succeeded", "the result was not stored", error="{}")]))
+        else:
+            shop.worker.end(attempt, *shop.call(attempt))
     settle(shop)
     shop.client.cancel(children(shop, job)[2])
     settle(shop)
@@ -422,7 +428,7 @@ def test_async_calls_run_side_by_side_and_race_with_signals(shop, day):
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         stopped = tasks[0].cancel()
         await ctx.asleep("rest", 120)
-        return first.day, rest[0].day, stopped
+        return [first.day, rest[0].day, stopped]
 
     job = shop.submit(flow)
     assert settle(shop)[:3] == ["sleep", "succeeded", "succeeded"]

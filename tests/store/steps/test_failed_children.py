@@ -11,7 +11,7 @@ from rota.sched.model.dead import DeadFilter, Redrive
 
 from tests.store.steps import test_children
 from tests.store.steps.test_children import DAY, child, children, on_two, settle
-from tests.store.stores import on_every_store
+from tests.store.stores import amend, on_every_store
 
 shop, day = test_children.shop, test_children.day
 
@@ -131,9 +131,6 @@ def test_explain_offers_only_a_redrive_that_is_safe_and_works(shop, way, end):  
     def ship(ctx: Context):
         ctx.step("pack", shop.calls.append, "pack")
         ctx.sleep("dry", 30)
-        if end == "committed":
-            with ctx.transaction():
-                shop.charge(ctx, 1)
         assert mended
 
     async def call(ctx: Context):
@@ -161,6 +158,9 @@ def test_explain_offers_only_a_redrive_that_is_safe_and_works(shop, way, end):  
         shop.client.cancel(last)
     elif end == "discarded" and way != "returned":
         shop.client.discard(last)
+    elif end == "committed":  # as a worker of 0.6 stores it
+        table = "rota.dead" if shop.place.store.dialect == "postgresql" else "rota_run"
+        shop.place.sql(f"""update {table} set errors = '[{{"after_commit": true}}]' where handler = 'ship'""")
     settle(shop)
     _, verb, _ = remedy(shop, job).split()
     helps = end == "dead" and way != "returned"
@@ -244,16 +244,17 @@ def test_a_repeated_redrive_does_not_run_a_child_again_through_its_parent(shop, 
 
 @on_every_store
 @pytest.mark.parametrize("way", ["late child", "below a late child", "below a dead child"])
-def test_the_refund_waits_for_a_job_that_works_after_its_commit(shop, day, middle, way):
+def test_the_refund_waits_for_a_handler_of_0_6_that_works_after_its_commit(shop, day, middle, way):
     shop.failing, house = {2} if "dead" in way else set(), shop.house
     options = {"when": after(600)} if way == "late child" else {}
     saga(shop, day.call(1) if options else middle.call(), timeout=None if "dead" in way else 650, **options)
     settle(shop, 570)
     house.bed.pass_time(30)
     (slow,) = house.begin(house.join("worker"), *house.claim(house.join()))
-    house.run(house.store.settle([End(slow.key, slow.fence, "succeeded", goes_on=True)]))
+    house.run(house.store.settle([End(slow.key, slow.fence, "succeeded", result='"2026-01-01"')]))
+    amend(house, slow, "goes_on = true")
     assert settle(shop, 61) == ["snooze"]
-    house.run(house.store.settle([End(slow.key, slow.fence, "completed", result='"2026-01-01"')]))
+    amend(house, slow, "goes_on = false")
     assert finish(shop)[-1] == "refund"
 
 

@@ -252,17 +252,26 @@ def test_an_error_that_first_comes_at_a_resume_refunds_no_shipped_order_unnotice
 
 
 @on_servers
-def test_a_refund_beside_an_open_transaction_is_not_rolled_back_and_so_counts(shop, day):
+@pytest.mark.parametrize("way", ["own connection", "client", "ctx"])
+def test_only_a_refund_on_another_connection_survives_the_rollback_of_a_block(shop, day, way):
     def flow(ctx: Context):
         ctx.step("charge", int)
         with ctx.transaction():
             try:
                 int("none")
             except ValueError:
-                shop.client.submit(day.call(9))
+                if way == "own connection":
+                    with shop.place.engine.begin() as own:
+                        shop.client.submit(day.call(9), connection=own)
+                else:
+                    (ctx if way == "ctx" else shop.client).submit(day.call(9))
             raise ConnectionError
 
-    assert_refunds_only(shop, shop.submit(flow, handler={"retry": Retry(attempts=3)}))
+    job = shop.submit(flow, handler={"retry": Retry(attempts=3)})
+    for _ in range(3):
+        settle(shop, 60)
+    assert shop.calls == ([9] if way == "own connection" else [])
+    assert [*shop.client.redrive(job).kinds.values()] == ["risky"]
 
 
 @on_two
@@ -348,7 +357,7 @@ def test_a_retried_handler_without_steps_submits_its_fallback_in_a_transaction(s
     shop.submit(flow, handler={"retry": Retry(attempts=3)})
     for _ in range(4):
         settle(shop, 60)
-    assert (shop.calls, [*shop.client.dead()]) == ([8, 8, 9], [])
+    assert (shop.calls, [*shop.client.dead()]) == ([8, 9], [])
 
 
 @on_every_store

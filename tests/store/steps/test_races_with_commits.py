@@ -8,9 +8,9 @@ import pytest
 import sqlalchemy as sa
 from rota import Context
 from rota.workers.commits.step_commits import StepCommits
+from rota.workers.runtime.outlasting import outlasting
 from rota.workers.steps import step_outcomes
 from rota.workers.steps.step_state import StepState
-from rota.workers.steps.tasks.branches import outlasting
 
 from tests.store.steps import test_steps
 from tests.store.steps.test_late_resumes import winner

@@ -73,7 +73,7 @@ class Shop:
             self.house.bed.pass_time(seconds)
         self.worker.beat()
         ends = [self.worker.end(attempt, *self.call(attempt)) for attempt in self.begin()]
-        return ["sleep" if end.sleeps else "succeeded" if end.kind == "completed" else end.kind for end in ends]
+        return ["sleep" if end.sleeps else end.kind for end in ends]
 
     def charge(self, ctx, n):
         self.calls.append(n)
@@ -145,7 +145,7 @@ def test_a_signal_in_the_transaction_of_a_handler_commits_with_its_writes(shop):
 @on_every_store
 def test_signals_can_come_early_twice_and_in_a_transaction_and_each_is_taken_once(shop):
     def collects(ctx: Context):
-        return [ctx.wait_for(["a", "b"], name=f"wait {n}") for n in range(3)]
+        return [[*ctx.wait_for(["a", "b"], name=f"wait {n}")] for n in range(3)]
 
     job, signal = shop.submit(collects), shop.client.signal
     assert [signal(job, "b", 1, key="first").duplicate for _ in range(2)] == [False, True]
@@ -332,7 +332,7 @@ def test_a_transaction_and_the_jobs_of_a_step_commit_with_its_result_or_not_at_a
 
     async def pays(ctx: Context):
         await asyncio.gather(ctx.astep("b", apay if awaited else pay, ctx, 2), return_exceptions=True)
-        return await ctx.astep("a", apay if awaited else pay, ctx, 1), ctx.idempotency_key
+        return [await ctx.astep("a", apay if awaited else pay, ctx, 1), ctx.idempotency_key]
 
     job = shop.submit(pays)
     assert shop.run() == ["succeeded"]

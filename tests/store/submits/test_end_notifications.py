@@ -12,6 +12,7 @@ from rota.sched.model.attempts import NO_RESULT, End
 from rota.sched.store.postgres.connections import watch_ends
 
 from tests import trust
+from tests.store.stores import amend
 from tests.waiting import BOUND, until, until_async
 
 WATCHERS = """
@@ -49,12 +50,12 @@ def test_a_caller_hears_of_a_failure(house, waits, how):
     until(lambda: not house.sql(WATCHERS))
 
 
-def test_two_callers_hear_of_a_result_that_comes_after_the_commit(house, waits):
+def test_two_callers_hear_of_a_result_that_a_worker_of_0_6_adds_after_its_commit(house, waits):
     *_, run = house.started()
-    end(house, run, result=NO_RESULT, goes_on=True)
+    end(house, run, result=NO_RESULT)
     waiting = [waits(run.key.job_id) for _ in range(2)]
     until(lambda: house.sql(WATCHERS))
-    end(house, run, "completed", result="7")
+    amend(house, run, "result = '7'")
     assert [each.result(BOUND) for each in waiting] == [7, 7]
 
 

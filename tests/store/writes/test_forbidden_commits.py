@@ -9,7 +9,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, nullcontext, suppress
 from contextvars import copy_context
 from itertools import product
-from operator import itemgetter
 
 import psycopg
 import pytest
@@ -19,9 +18,11 @@ from rota.sched.base.errors import Refused, Unreachable, UsageError
 from rota.sched.handlers.context import CURRENT
 from rota.sched.member.heartbeat import Trust, now
 from rota.sched.store.postgres.connections.find_commit import ending
+from rota.sched.store.transaction import run_awaited, run_now
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import Pools
+from rota.workers.commits.ended_blocks import conclude
 from rota.workers.running.context import RunContext
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.ext.asyncio import AsyncSession
@@ -49,6 +50,10 @@ class Charge(Base):
     cents: Mapped[int | None]
 
 
+def returns(ctx):
+    run_now(conclude(ctx._whole, None, None, awaited=False))
+
+
 class Handler:
     """An attempt that has begun."""
 
@@ -64,16 +69,22 @@ class Handler:
         return RunContext(attempt, self.pools, trust), attempt
 
     def run(self, body, *, awaited=False):
-        """Calls `body(connection)` inside the transaction."""
+        """Calls `body(connection)` inside the transaction, and then returns from the handler."""
 
         async def handle():
             async with self.ctx.transaction() as connection:
                 await connection.run_sync(body)
 
         if awaited:
-            return self.runner.run(handle())
+            return self.run_async(handle())
         with self.ctx.transaction() as connection:
-            return body(connection)
+            body(connection)
+        return returns(self.ctx)
+
+    def run_async(self, coroutine):
+        self.attempt.awaited = True
+        self.runner.run(coroutine)
+        self.runner.run(run_awaited(conclude(self.attempt, None, None, awaited=True)))
 
     @property
     def outcome(self):
@@ -204,6 +215,7 @@ def test_a_run_cannot_use_the_connection_after_its_block(handler):
     with other.transaction(raw=True) as connection:
         assert connection is kept
         late()
+    returns(other)
     CURRENT.reset(before)
     assert handler.outcome == ("running", [])
 
@@ -450,7 +462,7 @@ def test_an_async_session_works_as_people_write_it(handler):
                     await session.execute(sa.insert(Charge), [{"id": 3}])
             AsyncSession(connection).add(Charge(id=4))
 
-    handler.runner.run(handle())
+    handler.run_async(handle())
     assert handler.outcome == ("succeeded", [1, 2, 3, 4])
 
 
@@ -572,12 +584,12 @@ def test_a_session_that_asks_for_savepoints_does_not_drop_objects_in_silence(han
 def test_a_sync_submit_is_refused_in_an_async_transaction(handler):
     async def handle():
         async with handler.ctx.transaction():
-            with pytest.raises(UsageError, match=r"await ctx\.asubmit"):
+            with pytest.raises(UsageError, match=r"await its async version, such as ctx\.asubmit"):
                 handler.ctx.submit(send.call(1))
-            with pytest.raises(UsageError, match=r"await ctx\.asubmit"):
+            with pytest.raises(UsageError, match=r"await its async version, such as ctx\.asubmit"):
                 await asyncio.to_thread(handler.ctx.submit, send.call(1))
 
-    handler.runner.run(handle())
+    handler.run_async(handle())
     assert handler.place.house.stored() == 0
 
 
@@ -589,9 +601,9 @@ def test_an_async_submit_is_part_of_a_sync_transaction(handler):
             if error:
                 raise error
 
-    handler.runner.run(handle(LookupError))
+    handler.run_async(handle(LookupError))
     assert handler.place.house.stored() == 0
-    handler.runner.run(handle(None))
+    handler.run_async(handle(None))
     assert handler.place.house.stored() == 1
 
 
@@ -631,40 +643,12 @@ def test_a_rollback_undoes_the_checkpoint_and_the_result(handler):
     assert judge(handler.attempt, "returned", None, 0.0).result == '"returned"'
 
 
-@app.handler
-def sets_later(ctx) -> None:
-    ctx.result(1)
-
-
-@pytest.mark.tier("core")
-@on_every_store
-@pytest.mark.parametrize(
-    ("function", "result", "lost"), [(send, (), None), (sets_later, (), "lost"), (sets_later, (1,), None)]
-)
-def test_the_end_of_each_handler_is_pending_but_only_a_result_can_be_lost(handler, function, result, lost):
-    """`wait` has to see a failure after the block, and must not fail only because the worker has died after it."""
-    house = handler.place.house
-
-    def commit():
-        handler.ctx, handler.attempt = handler.begin()
-        handler.attempt.handler = function
-        handler.run(lambda _: [handler.ctx.result(each) for each in result])
-        return lambda job=handler.ctx.job_id: itemgetter("late_result", "reason")(house.shown(job).history[0])
-
-    crashes, returns = commit(), commit()
-    assert crashes() == returns() == ("pending", None)
-    house.run(house.store.settle([judge(handler.attempt, None, None, 0.0)]))
-    assert returns() == (None, None)
-    for member in handler.place.sql(f"select id from rota{'.' if house.store.dialect == 'postgresql' else '_'}member"):
-        house.run(house.store.leave(member))
-    assert crashes() == (lost, None)
-
-
 @on("sqlite")
 def test_a_handler_that_returns_inside_its_block_has_not_succeeded(handler):
     with handler.ctx.transaction() as connection:
         insert(connection, 1)
         assert "still open" in judge(handler.attempt, None, None, 0.0).reason
+    returns(handler.ctx)
 
 
 @on("sqlite")
@@ -829,16 +813,17 @@ def test_the_row_factory_of_a_handler_reaches_neither_rota_nor_the_next_run(hand
             assert connection.execute("select 1").fetchone() == (1,)
             connection.row_factory = psycopg.rows.dict_row
             job = ctx.submit(send.call(1), after("1h"))
+        returns(ctx)
         assert handler.place.house.future(job.id)
 
 
 @on(POSTGRES)
 def test_idle_connections_are_given_back(handler, monkeypatch):
     handler.run(lambda _: None)
-    handler.runner.run(handler.pools.close_idle())
+    handler.run_async(handler.pools.close_idle())
     assert handler.pools.engine.pool.checkedin() == 1
     monkeypatch.setattr("rota.workers.commits.connection_pools.IDLE_SECONDS", 0)
-    handler.runner.run(handler.pools.close_idle())
+    handler.run_async(handler.pools.close_idle())
     assert handler.pools.engine.pool.checkedin() == 0
 
 
@@ -866,6 +851,7 @@ def test_a_submit_that_waits_for_a_transaction_does_not_hold_up_other_handlers(h
             await until_async(lambda: house.sql(locked)[0][0], "the submit to wait")
             await submit(other, "free")
             assert not waiting.done()
+        returns(handler.ctx)
         assert (await waiting).duplicate
 
-    handler.runner.run(handle())
+    handler.run_async(handle())

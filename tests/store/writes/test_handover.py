@@ -10,12 +10,11 @@ import sqlalchemy as sa
 from rota import App, Client, Context, DeadRun, RunFailed, Submission, every
 from rota.sched.base.errors import Refused, Superseded
 from rota.sched.model.attempts import End
-from rota.sched.model.names import HandlerRow
 from rota.testing import Sandbox
 from rota.workers.attempts.judge_attempt import judge
 
 from tests.store.stores import MARIADB, POSTGRES, on, on_every_store
-from tests.store.writes.test_writes import INSERT, Worker, send
+from tests.store.writes.test_writes import INSERT, Worker, returns, send
 
 pytestmark = pytest.mark.tier("core")
 
@@ -23,14 +22,6 @@ pytestmark = pytest.mark.tier("core")
 @pytest.fixture
 def worker(place):
     return Worker(place)
-
-
-def fail_after_completion(worker, ctx):
-    with ctx.transaction():
-        ctx.write(INSERT, {"id": 1})
-    end = judge(ctx._attempt, None, KeyError("late"), 0.5)
-    for _ in range(2):  # the answer may be lost
-        assert worker.house.run(worker.place.store.settle([end])) == {}
 
 
 def begin_tick(worker):
@@ -47,14 +38,12 @@ def begin_next(worker):
 
 
 @on_every_store
-async def test_a_run_that_fails_after_its_completion_is_dead_and_nothing_repeats_it(worker, place):
-    reaction = {"on_dead": {"app": {"handler": "alert", "queue": "mail", "parameter": "dead"}}}
-    worker.house.run(place.store.announce([HandlerRow("send", "mail", "mail", {}, reaction)], ["mail"]))
-    fail_after_completion(worker, ctx := begin_tick(worker))
+async def test_nothing_repeats_a_run_that_a_worker_of_0_6_has_failed_after_its_commit(worker, place):
+    ctx, error = begin_tick(worker), '{"attempt": 1, "type": "KeyError", "message": "late", "after_commit": true}'
+    worker.house.run(place.store.settle([ctx._attempt.end("dead", "KeyError: late", error=error)]))
     with closing(Client(place.store)) as client:
-        with pytest.raises(RunFailed, match=r"KeyError.*checkpoint=\.\.\.$"):
+        with pytest.raises(RunFailed, match="KeyError: late"):
             client.wait(ctx.idempotency_key, 0)
-        assert [job["handler"] for job in client.jobs()].count("alert") == 1
         assert (len(list(client.dead())), worker.house.shown(ctx.job_id).history) == (1, [])
         assert f"rota discard {ctx.job_id[:18]}" in str(client.explain(ctx.idempotency_key))
         with pytest.raises(Refused, match="rota explain"):
@@ -140,29 +129,31 @@ async def test_a_submission_is_one_job_for_all_calls_of_a_run_until_it_changes(w
 
 
 @on("sqlite")
-async def test_calls_that_the_next_attempt_may_repeat_or_skip_get_one_warning_each(worker, caplog):
+async def test_a_portion_commits_its_own_jobs_and_is_refused_while_a_write_is_pending(worker, place):
     (ctx,) = worker.begin()
     ctx.follow(send.call(0))
     with ctx.transaction(checkpoint=0):
         ctx.write(INSERT, {"id": 0})
-    assert caplog.messages == []
-    for n in (1, 2):
-        ctx.write(INSERT, {"id": n})
-        with ctx.transaction(checkpoint=n):
-            ctx.follow(send.call(n))
-    doubled, lost = caplog.messages
-    assert ("ctx.write" in doubled, "ctx.submit" in lost, worker.house.stored()) == (True, True, 0)
+        ctx.follow(send.call(1))
+    assert (place.charges(), worker.house.stored()) == ([0], 1)
+    ctx.write(INSERT, {"id": 1})
+    with pytest.raises(Refused, match="is pending"), ctx.transaction(checkpoint=1):
+        pass
+    await worker.commit([ctx])
+    assert (place.charges(), worker.house.stored()) == ([0, 1], 2)
 
 
 @on("sqlite")
 async def test_a_plain_checkpoint_neither_overtakes_a_job_nor_follows_the_completion(worker):
     (ctx,) = worker.begin()
+    ctx.checkpoint(0)
     ctx.follow(send.call(1))
-    with pytest.raises(Refused, match="after the last checkpoint"):
+    with pytest.raises(Refused, match="below the last checkpoint"):
         ctx.checkpoint(1)
     with ctx.transaction():
         pass
-    with pytest.raises(Refused, match="already completed"):
+    await returns(ctx)
+    with pytest.raises(Refused, match="has ended"):
         ctx.checkpoint(1)
 
 
@@ -192,12 +183,13 @@ async def test_each_commit_is_durable_whatever_the_default(worker, place, option
     place.sql(f"alter database {place.engine.url.database} set synchronous_commit = off")
     reject_at_commit(place, "assert current_setting('synchronous_commit') = 'on'")
     (ctx,) = worker.begin()
-    ctx.write(INSERT, {"id": 1})
     if options is None:
+        ctx.write(INSERT, {"id": 1})
         await worker.commit([ctx])
     else:
         with ctx.transaction(**options):
-            pass
+            ctx.write(INSERT, {"id": 1})
+        await returns(ctx)
     assert place.charges() == [1]
 
 
@@ -267,6 +259,7 @@ async def test_people_see_the_progress_of_a_block_and_it_still_commits(worker, p
         report = End(ctx._attempt.run.key, ctx.fence, "progress", result='{"fraction": 0.5}')
         assert house.run(place.store.settle([report])) == {}
         assert house.shown(ctx.job_id).runs[0]["progress"]["fraction"] == 0.5
+    await returns(ctx)
     link = place.store.async_link("test")
     await place.store.keep_house(link, 1e6, no_queues)
     await link.close()

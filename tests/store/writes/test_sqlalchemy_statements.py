@@ -16,7 +16,7 @@ from rota.sched.handlers.context import CURRENT
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
 from tests.store.stores import on_every_store
-from tests.store.writes.test_writes import Worker
+from tests.store.writes.test_writes import Worker, block
 
 FIRST, ROUNDS = int(os.environ.get("ROTA_HANDLERS_SEED") or 0), int(os.environ.get("ROTA_HANDLERS_ROUNDS") or 1)
 COMPARED = 25
@@ -166,8 +166,7 @@ async def test_a_write_leaves_the_same_rows_as_a_session(place, seed):
         if n % 3:
             await worker.commit([ctx])
         elif expected is not None:
-            with ctx.transaction():
-                pass
+            await block(ctx, lambda _: None, awaited=False)
         if expected is not None:
             compared += 1
             assert (worker.errors.get(ctx.job_id), contents(engine)) == (None, expected), (str(statement), calls)

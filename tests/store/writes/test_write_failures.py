@@ -32,7 +32,7 @@ async def test_a_lone_run_repeats_its_commit_without_effect_if_the_answer_is_los
     ctx.write(ADD, {"id": 0})
     monkeypatch.setattr(group_commit, "commit", lost)
     end = group_commit.end_alone(worker.pools, ctx._attempt, judge(ctx._attempt, None, None, 0.5), 0.5)
-    assert (end.kind, worker.states([ctx]), place.sql("select cents from charge")) == ("completed", ["succeeded"], [1])
+    assert (end.kind, worker.states([ctx]), place.sql("select cents from charge")) == ("succeeded", ["succeeded"], [1])
 
 
 @on(POSTGRES, "sqlite")

@@ -13,6 +13,7 @@ import sqlalchemy as sa
 from rota import App, Client, Context, Retry
 from rota.sched.base.errors import Conflict, Refused, Superseded, Unreachable, UsageError
 from rota.sched.model.attempts import End
+from rota.sched.store.transaction import run_awaited
 from rota.sched.store.user_writes import Patience
 from rota.testing import Sandbox
 from rota.workers.attempts import handover
@@ -20,6 +21,7 @@ from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits import committers, group_commit
 from rota.workers.commits.connection_pools import Pools
+from rota.workers.commits.ended_blocks import conclude
 from rota.workers.running.context import RunContext
 from rota.workers.simulated import Trusted
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
@@ -84,6 +86,7 @@ class Worker:
         attempt = Attempt(
             DeliveredRun(None, None, run.key, "mail", 0.0), run, send, time.monotonic(), checkpoint=run.checkpoint
         )
+        attempt.awaited = True
         return RunContext(attempt, self.pools, Trusted())
 
     def put(self, contexts):
@@ -214,8 +217,8 @@ async def test_halving_finds_the_run_that_breaks_a_deferred_constraint(worker, p
     await worker.commit(runs)
     assert place.charges() == [0, 1, 2, 3, 4, 5, 7, 8, 9, 100]
     assert {job: type(error) for job, error in worker.errors.items()} == {runs[6].job_id: sa.exc.IntegrityError}
-    with pytest.raises(sa.exc.IntegrityError, match="charge_cents_key"), runs[6].transaction():
-        pass
+    with pytest.raises(sa.exc.IntegrityError, match="charge_cents_key"):
+        await block(runs[6], lambda _: None, awaited=False)
 
 
 @on(POSTGRES)
@@ -245,7 +248,7 @@ async def test_a_locked_row_holds_up_only_its_own_run(worker, place, monkeypatch
         if too_long:
             await until_async(lambda: "wait for a lock" in str(runs[1]._attempt.progress), "the note")
             runs[1]._attempt.cancelled = end == "cancelled"
-            monkeypatch.setattr(committers, "WAIT_SECONDS", 0.0 if end == "too long" else 1e6)
+            monkeypatch.setattr(group_commit, "WAIT_SECONDS", 0.0 if end == "too long" else 1e6)
             await worker.commit([])
     await worker.commit([])
     assert place.sql("select cents from charge order by id") == [1, 10 if too_long else 11, 1]
@@ -374,12 +377,20 @@ async def test_a_write_that_is_refused_leaves_nothing_pending(worker, arguments,
 # No write vanishes.
 
 
+async def returns(ctx):
+    await run_awaited(conclude(ctx._whole, None, None, awaited=True))
+
+
 async def block(ctx, body, *, awaited, **options):
+    """Calls `body(connection)` in a block. Unless that has a checkpoint, the handler then returns."""
     if awaited:
         async with ctx.transaction(**options) as connection:
-            return await connection.run_sync(body)
-    with ctx.transaction(**options) as connection:
-        return body(connection)
+            value = await connection.run_sync(body)
+    else:
+        with ctx.transaction(**options) as connection:
+            value = body(connection)
+    await returns(ctx)
+    return value
 
 
 both_kinds = pytest.mark.parametrize("awaited", [False, True])
@@ -405,7 +416,7 @@ async def test_pending_writes_join_the_next_transaction_that_commits(worker, pla
     assert (place.charges(), worker.house.stored()) == ([], 0)
     assert await block(ctx, count, awaited=awaited) == [1]
     assert (place.charges(), worker.house.stored(), worker.states([ctx])) == ([1, 3], 1, ["succeeded"])
-    with pytest.raises(Refused, match="already completed"):
+    with pytest.raises(Refused, match="has ended"):
         ctx.write(INSERT, {"id": 4})
 
 
@@ -444,6 +455,7 @@ async def test_an_attempt_fails_if_it_leaves_its_pending_writes_in_an_open_block
     ctx.write(INSERT, {"id": 1})
     with ctx.transaction():
         end = judge(ctx._attempt, None, None, 0.5)
+    await returns(ctx)
     assert (end.kind, "still open" in end.reason) == ("retry", True)
 
 
@@ -460,6 +472,7 @@ async def test_another_task_cannot_write_while_a_block_is_open(worker, place):
         with pytest.raises(Refused, match="another thread or task"):
             await task
         await asyncio.to_thread(ctx.write, INSERT, {"id": 2})
+    await returns(ctx)
     assert place.charges() == [2]
 
 
