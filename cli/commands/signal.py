@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli.common import command, still_paused
-from rota.cli.options import argument, text
+from rota.cli.options import text
 from rota.cli.render import output
 from rota.sched.base.errors import UsageError
 from rota.sched.base.shell import word
@@ -19,22 +19,19 @@ if TYPE_CHECKING:
 @command(
     "rota signal refund-7 approved true",
     """rota signal refund-7 approved '{"by": "ann"}' --key approval-7""",
-    "rota signal nightly-refresh@2026-11-30T02:00:00Z continue",
-    options={
-        "value": argument("VALUE", """The value as JSON, such as true, 7 or '"text"'. Default: null."""),
-        "key": text("An idempotency key. Rota drops a repeat of a signal that the job has with this key.", "KEY"),
-    },
+    "rota signal nightly-refresh@2026-11-30T02:00:00Z continue null",
+    options={"key": text("An idempotency key. Rota drops a repeat of a signal that the job has with this key.", "KEY")},
 )
 def signal(
     job: Annotated[str, typer.Argument(metavar="JOB", help="The job, by id, name or key, or a run as JOB@TIME.")],
     name: Annotated[str, typer.Argument(metavar="NAME", help="The name of the signal.")],
-    value: str | None,
+    value: Annotated[str, typer.Argument(metavar="VALUE", help="""JSON, such as true, 7, null or '"text"'.""")],
     key: str | None,
     client: Client,
 ) -> None:
     """Send a signal to a job.
 
-    The handler's `ctx.wait_for` returns the value, or None if you give none. The store keeps a signal that comes before the wait.
+    The handler's `ctx.wait_for` returns the value. The store keeps a signal that comes before the wait.
     Write `--` before a name or a value that begins with a dash.
     """
     sent = client.signal(job, name, signal_value(value), key=key)
@@ -44,9 +41,7 @@ def signal(
     output.report(sent._asdict(), f"{job}: {words}{still_paused(client, job)}")
 
 
-def signal_value(value: str | None) -> Any:
-    if value is None:
-        return None
+def signal_value(value: str) -> Any:
     try:
         return json.loads(value)
     except (ValueError, RecursionError) as error:

@@ -211,7 +211,7 @@ REMEDIES = {
     "resume_limit": "rota limits resume {cause:limit}",
     "raise_rate": "rota limits set {cause:limit} --rate N/s",
     "raise_running": "rota limits set {cause:limit} --running N",
-    "signal": "rota signal {run:id} {name:argument}",
+    "signal": "rota signal {run:id} {name:argument} VALUE",
     "retry": "rota retry {target}",
     "cancel": "rota cancel {run:id} --running",
     "trigger": "rota trigger {target}",

@@ -203,6 +203,6 @@ def test_a_retry_does_not_name_a_pause_that_spares_its_run(box):
 
 def test_a_signal_names_the_pause_that_holds_its_job_up(box):
     job = rota("submit", "report").strip()
-    assert "resume" not in rota("signal", job, "go")
+    assert "resume" not in rota("signal", job, "go", "null")
     rota("pause", job)
-    assert f"it waits for `rota resume {short(job)}`" in rota("signal", job, "go")
+    assert f"it waits for `rota resume {short(job)}`" in rota("signal", job, "go", "null")

@@ -11,12 +11,14 @@ import pytest
 from rota import Conflict, Context, NotFound, Refused, Retry, UsageError, every
 from rota.cli import actions, common
 from rota.cli.commands import dev
+from rota.cli.main import app as cli
 from rota.cli.web.metrics import exposition
 from rota.sched.gateway import commands as amqp
 from rota.sched.gateway import schemas
 from rota.sched.gateway.client import requests
 from rota.sched.model.access import Right
 from rota.sched.store.conformance.steps import _Flow
+from typer.testing import CliRunner
 
 from tests.store.monitoring.test_filters_in_interfaces import COMMANDS, buttons, rota, top
 from tests.store.monitoring.test_screens import ODD, page, text
@@ -58,7 +60,7 @@ def asleep(shop):
     return job
 
 
-@pytest.mark.parametrize(("name", "more", "value"), [("go", "", None), ("-a b'", " -5", -5)])
+@pytest.mark.parametrize(("name", "more", "value"), [("go", "null", None), ("-a b'", "-5", -5)])
 def test_the_remedy_of_explain_works_when_pasted(shop, said, name, more, value):
     job = shop.submit(lambda ctx: ctx.wait_for(name), handler={"name": "waits"})
     waiter = shop.client.submit(shop.app.handlers["waits"].call(), needs=[job])
@@ -68,8 +70,15 @@ def test_the_remedy_of_explain_works_when_pasted(shop, said, name, more, value):
         for each in (job, waiter)
     )
     assert own == of_waiter
-    assert f"sent signal {name!r}" in said(*shlex.split(own + more)[1:])
+    assert f"sent signal {name!r}" in said(*shlex.split(own.replace("VALUE", more))[1:])
     assert (shop.run(), shop.client.wait(job, 0)) == (["succeeded"], value)
+
+
+def test_the_command_sends_no_signal_without_a_value(shop):
+    job = shop.submit(waits)
+    done = CliRunner().invoke(cli, ["signal", job.id, "go", "--store", shop.place.url])
+    assert (done.exit_code, "VALUE" in done.output) == (2, True)
+    assert shop.run() == ["sleep"]
 
 
 def test_the_command_takes_json_and_a_key(shop, said, capsys):
