@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from contextlib import nullcontext
 from typing import TYPE_CHECKING, Annotated, Any
@@ -59,7 +60,7 @@ def crontab(
     starts again if its worker dies or hands it back.
 
     Rota rejects lines that it cannot import, prints the reasons, and exits with code 1. You can import the same file again: only
-    lines without a schedule are added. First cancel the schedules of lines that you have changed or removed.
+    lines without a schedule are added. Rota imports nothing until you cancel the schedules of lines that you have changed or removed.
     """
     from rota.cli.files.crontab import Remark, read_crontab  # noqa: PLC0415 - keeps `rota --help` fast
 
@@ -76,35 +77,33 @@ def crontab(
     rejected = False
     with nullcontext() if dry_run else common.client(store) as client:
         target = _handler(client, handler or "rota_command") if client else None
-        stored = _imported(client, target, prefix) if client and target else {}
-        # Any change of a line, its zone or a variable gives the line a new name, so its command would run twice.
-        former = {command: name for name, command in stored.items() if name not in named.values()}
+        # Any change of a line, its zone or a variable gives the line a new name, so both versions would run.
+        former = _imported(client, target, prefix) - {*named.values()} if client and target else set()
         for each in parsed:
             if isinstance(each, Remark):
                 row = {"line": each.line, "error" if each.refused else "note": each.why, "text": each.text}
-            elif named[each.line] not in stored and (old := former.get(each.command)):
-                remedy = (
-                    f"if this line replaces it, run `rota cancel {old}` and import again, or else give another --prefix"
-                )
-                row = {"line": each.line, "error": f"schedule {old} from another import runs this command: {remedy}"}
+            elif former:
+                continue
             else:
                 row = _import(client, target, queue, each, named[each.line])
             _print(row)
             rejected |= "error" in row
+    if former:
+        cancels = ", ".join(f"`rota cancel {name}`" for name in sorted(former))
+        raise Refused(
+            "nothing was imported, because schedules from an earlier import match no line, or have another zone or other "
+            f"variables: run {cancels} and import again. If they come from another file, give this one its own --prefix"
+        )
     if rejected:
         raise typer.Exit(1)
     if not names:
         output.complain("the crontab has no line with a schedule")
 
 
-def _imported(client: Client, handler: HandlerRow, prefix: str) -> dict[str, str]:
-    """The commands of the schedules from earlier imports, by name."""
-    rows = client.schedules(handler=handler.name)
-    return {
-        str(row["name"]): str(row["args"].get("command"))
-        for row in rows
-        if (row["name"] or "").startswith(f"{prefix}-")
-    }
+def _imported(client: Client, handler: HandlerRow, prefix: str) -> set[str]:
+    """The names of the schedules from earlier imports. Another file's prefix may begin with this one."""
+    names = (row["name"] or "" for row in client.schedules(handler=handler.name))
+    return {name for name in names if re.fullmatch(rf"{re.escape(prefix)}-[0-9a-f]{{10}}(-\d{{1,9}})?", name)}
 
 
 def _handler(client: Client, name: str) -> HandlerRow:

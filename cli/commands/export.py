@@ -80,7 +80,7 @@ def _export_day(client: Client, text: str, out: str | None, which: Mapping[str, 
     if not done["rows"]:
         advise_filters(client, which)
     if not done["complete"]:
-        output.complain(f"{day} is not over yet: runs that end later, or the results of their handlers, are missing")
+        output.complain(f"{day} is not over yet: runs that end later are missing")
     line = f"{day}: {count_text(done['rows'], 'run')}, {size_text(done['bytes'])}"
     if done["file"]:
         output.report(done, f"{line}, in {done['file']}")

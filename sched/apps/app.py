@@ -147,6 +147,8 @@ class App:
         self._packages: list[tuple[str, tuple[str, ...] | None]] = []
         self.handlers: dict[str, Handler[..., Any]] = {}
         self.schedules: dict[str, NamedSchedule] = {}
+        self.apply_error = ""
+        """Set by an adapter that cannot convert a schedule. An apply then stores none."""
         self.run_hooks: list[Hook] = []
         self.worker_hooks: list[Hook] = []
         self.queues: set[str] = set()

@@ -30,6 +30,7 @@ class AnyApp(Protocol):
     """The part of `rota.App` that an apply reads."""
 
     name: str
+    apply_error: str
 
     @property
     def schedules(self) -> Mapping[str, Any]: ...
@@ -48,6 +49,8 @@ def applying(store: Store, app: AnyApp, by: str, *, prune: bool | None, dry_run:
         raise UsageError(f"app is {quoted(app)}: give a rota.App")
     check_flags(prune=False if prune is None else prune, dry_run=dry_run)
     app.load()
+    for error in filter(None, (own.apply_error for own in app.apps)):
+        raise UsageError(error)
     tried: list[Applied] = []
 
     def steps() -> Steps[list[Applied]]:

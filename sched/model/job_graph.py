@@ -65,43 +65,43 @@ class JobGraph:
         items = listed(needs)
         self.size += len(items)
         check_size(self.size, depth)
-        members = tuple(self._members(items, depth))
+        members = tuple(self._members(items, depth, {"tenant": job.tenant} if "tenant" in own else {}))
         if not members:
             return job
         kind = "end" if regardless else "success"
         request = job.request and _digest([job.request, kind, *map(self._hash, members)])
         return job._replace(needs=members, policy=replace(job.policy, needs=kind), request=request)
 
-    def _members(self, items: Sequence[object], depth: int) -> Iterator[NewJob | str]:
+    def _members(self, items: Sequence[object], depth: int, defaults: Options) -> Iterator[NewJob | str]:
         for n, item in enumerate(items):
             try:
-                yield self._member(item, depth)
+                yield self._member(item, depth, defaults)
             except UsageError as error:
                 raise UsageError(str(error) if depth > 2 else f"needs, item {n}: {error}") from None
 
-    def _member(self, item: Any, depth: int) -> NewJob | str:
+    def _member(self, item: Any, depth: int, defaults: Options) -> NewJob | str:
         if isinstance(item, JobRef | str):
             check_target(text := item if isinstance(item, str) else item.id)
             return text
         if isinstance(item, Submission):
-            job = self.job_of(item, depth + 1)
+            job = self.job_of(item, depth + 1, defaults)
         else:
             call, when = item if isinstance(item, tuple) and len(item) == 2 else (item, _NOW)
-            job = self.new_job(call, when)
+            job = self.new_job(call, when, **defaults)
         check_once(job)
         if job.signal:
             raise UsageError("a member cannot have a signal: submit it first, and give its reference in needs")
         return job
 
-    def job_of(self, item: Submission, depth: int = 0) -> NewJob:
-        """Returns the job of a submission, and builds it on first use."""
+    def job_of(self, item: Submission, depth: int = 0, defaults: Options | None = None) -> NewJob:
+        """Returns the job of a submission, and builds it on first use. Its own options override `defaults`."""
         parts = (item.call, item.when, item.options)
         if item in self.known and all(map(is_, parts, self.known[item][0])):
             return self.known[item][1]
         if item in self.made:
             raise UsageError(f"the submission of {item.call.handler} needs itself, so it could never start")
         self.made[item] = None
-        self.known[item] = parts, self.waiter(*parts, depth)
+        self.known[item] = parts, self.waiter(item.call, item.when, {**(defaults or {}), **item.options}, depth)
         return self.known[item][1]
 
     def _hash(self, member: NewJob | str) -> str:

@@ -549,6 +549,23 @@ def test_a_crontab_is_imported_once_and_only_if_an_app_has_the_handler(rota, sto
     assert (job["queue"], job["args"]) == ("cron", {"command": "/opt/report"})
 
 
+@pytest.mark.parametrize("line", ["", "0 9 * * * /opt/report --all"])
+def test_a_crontab_import_is_refused_until_the_schedule_of_a_former_line_is_cancelled(rota, store_url, tmp_path, line):
+    def imported(text, *options):
+        (tmp_path / "crontab").write_text(f"@daily df\n{text}\n", encoding="utf-8")
+        return rota("import", "crontab", str(tmp_path / "crontab"), "--tz", "UTC", *options)
+
+    with Client.open(store_url) as client:
+        client.run(client.store.announce([HandlerRow("rota_command", "app", "cron", {})], ["cron"]))
+        imported("0 9 * * * /opt/report")
+        (old,) = (row["name"] for row in client.schedules() if row["args"]["command"] == "/opt/report")
+        assert imported("", "--prefix", "crontab-web").exit_code == 0
+        done = imported(line)
+        assert (done.exit_code, f"`rota cancel {old}`" in done.stderr, len([*client.schedules()])) == (1, True, 3)
+        rota("cancel", old)
+        assert (imported(line).exit_code, len([*client.schedules()])) == (0, 3 if line else 2)
+
+
 def test_a_crontab_import_can_name_the_app_that_runs_the_commands(rota, store_url, tmp_path):
     (tmp_path / "crontab").write_text("0 9 * * * /opt/report\n", encoding="utf-8")
     with Client.open(store_url) as client:

@@ -192,4 +192,4 @@ def test_a_past_day_is_not_complete_while_the_handler_of_one_of_its_runs_works_o
     house.sql(f"delete from {TABLE} where result > '1'")
     house.sql(f"update {TABLE} set goes_on = true, owner = %s where result = '1'", house.join("worker"))
     done = rota("export", "--day", day, "--json")
-    assert (json.loads(done.stdout)["complete"], "results of their handlers" in done.stderr) == (False, True)
+    assert (json.loads(done.stdout)["complete"], "runs that end later are missing" in done.stderr) == (False, True)

@@ -128,6 +128,10 @@ def test_a_store_of_its_own_gets_jobs_only_outside_transactions(tmp_path):
     till.manage("shell", "-c", f"{code}transaction.on_commit(note.call('kept').submit)")
     with Client.open(store) as client:
         assert [job["args"] for job in client.jobs()] == [{"text": "kept"}]
+        code = f"from django_till.tasks import echo\n{code}"
+        assert "transaction.on_commit" in till.manage("shell", "-c", f"{code}echo.enqueue()", code=1)
+        till.manage("shell", "-c", f"{code}transaction.on_commit(echo.enqueue)")
+        assert len([*client.jobs()]) == 2
 
 
 @pytest.mark.parametrize("same", [True, False])

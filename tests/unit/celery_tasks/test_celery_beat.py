@@ -23,7 +23,7 @@ from rota.cli import common
 from rota.cli.commands.apply import _lines
 from rota.cli.main import app as cli
 from rota.contrib.celery import adopt, beat, periodic_tasks
-from rota.contrib.celery.adoption import app_name, app_of
+from rota.contrib.celery.adoption import app_name, app_of, apply_schedules
 from rota.contrib.celery.intake import Intake
 from rota.sched.client.explain import explain
 from rota.sched.model.celery_tasks import name_of
@@ -196,10 +196,22 @@ def test_a_tick_has_the_arguments_route_and_options_of_its_entry_and_stays_the_s
     ],
     ids=lambda each: each if isinstance(each, str) else "",
 )
-def test_an_entry_without_an_equal_is_refused_by_name(celery, entry, text):
+def test_an_entry_without_an_equal_is_refused_by_name_and_only_by_an_apply(celery, entry, text):
     celery.conf.beat_schedule = {"odd one": {"task": "shop.note", "schedule": 60, **entry}}
-    with pytest.raises(UsageError, match=f"the entry 'odd one' of beat_schedule.*{text}"):
-        adopt(celery)
+    with Sandbox(app := adopt(celery)) as box:
+        celery.conf.broker_transport_options = {}
+        apply_schedules(celery)  # as a worker does at its start
+        with pytest.raises(UsageError, match=f"the entry 'odd one' of beat_schedule.*{text}"):
+            box.client.apply(app)
+        assert [row["name"] for row in box.client.schedules()] == [f"{app.name}-find-cancels"]
+
+
+def test_a_sandbox_refuses_an_entry_without_an_equal(celery):
+    celery.conf.update(broker_transport_options={}, result_expires=None)
+    celery.conf.beat_schedule = {"odd one": {"task": "shop.note", "schedule": 60, "relative": True}}
+    (app := adopt(celery)).schedules.clear()  # as without a result backend
+    with pytest.raises(UsageError, match="odd one"), Sandbox(app):
+        pass
 
 
 # django-celery-beat, which cannot be installed beside the newest cron-descriptor. Its rows have these attributes.

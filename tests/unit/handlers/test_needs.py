@@ -65,6 +65,13 @@ def careful(ctx: Context) -> None:
         ctx.submit(total.call(), needs=[part.call(), "unknown"])
 
 
+def test_new_members_get_the_tenant_of_their_waiter_unless_they_name_one():
+    inner = [Submission(part.call(), needs=[part.call()], **own) for own in ({}, {"tenant": "zeta"}, {"tenant": None})]
+    job = new_job(total.call(), Once(), needs=[part.call(), *inner], tenant="acme")
+    tenants = [[each.tenant for each in (member, *member.needs)] for member in job.needs]
+    assert tenants == [["acme"], ["acme", "acme"], ["zeta", "zeta"], [None, None]]
+
+
 def nested(levels):
     step = Submission(part.call())
     for _ in range(levels):

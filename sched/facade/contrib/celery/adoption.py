@@ -68,7 +68,10 @@ def app_of(celery: Any) -> App:
 def with_schedules(celery: Any) -> App:
     load(celery)
     add_tasks(app := app_of(celery), celery)
-    beat.declare(app, celery)
+    try:
+        beat.declare(app, celery)
+    except UsageError as error:  # a worker does not need the entries
+        app.apply_error = str(error)
     return app
 
 
@@ -242,5 +245,5 @@ def apply_schedules(celery: Any, *, everything: bool = False) -> None:
     if not everything:
         app = App(whole.name)
         app.schedules = {name: each for name, each in whole.schedules.items() if name == _cancels_name(app)}
-    if celery.conf.broker_transport_options.get("apply_schedules", True) and app.schedules:
+    if celery.conf.broker_transport_options.get("apply_schedules", True) and (app.schedules or app.apply_error):
         default.clients_of(None).blocking.apply(app, prune=everything)

@@ -73,7 +73,9 @@ def submit(
 
 def submit_call(call: Call, when: When, **options: Any) -> JobRef:
     """Implements `call.submit()` in a Django project."""
-    return _store(call, when, alias_to_join(config.store_alias()), options)
+    if (alias := alias_to_join(config.store_alias())) is None:
+        return borrowed.client(None).submit(call, when, **options)
+    return submit(call, when, using=alias, **options)
 
 
 def alias_to_join(alias: str | None) -> str | None:
@@ -146,11 +148,11 @@ def task_options(
 
 
 def enqueue(call: Call, when: When, options: Options) -> JobRef:
-    """Submits a task. If Rota has a database of its own, the task is stored at once, as in Django's other backends."""
+    """Submits a task of `django.tasks`."""
     ctx, options = None if REPORTING.get() else CURRENT.get(), {**_TASK_OPTIONS.get({}), **options}
     if default.sandbox_of(None) is not None or (ctx is not None and config.store_alias()):
         return default.submit(call, when, None, options)
-    return _store(call, when, (alias := config.store_alias()) and alias_to_join(alias), options)
+    return submit_call(call, when, **options)
 
 
 def read(request: Callable[[Store], Transaction[T]]) -> T:
@@ -177,12 +179,6 @@ def now() -> datetime:
     """The time of a submit. A sandbox has a clock of its own."""
     real, sandbox = datetime.now(UTC), default.sandbox_of(None)
     return real if sandbox is None else sandbox.store.adjust(real)  # type: ignore[attr-defined]
-
-
-def _store(call: Call, when: When, alias: str | None, options: Any) -> JobRef:
-    if alias is None:
-        return borrowed.client(None).submit(call, when, **options)
-    return submit(call, when, using=alias, **options)
 
 
 def _open_transactions() -> list[str]:
