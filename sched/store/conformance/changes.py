@@ -174,8 +174,14 @@ def test_a_tick_that_waits_for_its_jitter_keeps_its_due_time(house: House) -> No
         (run,) = house.shown(job.id).runs
         assert abs(_at(run["ready_at"]) - _at(run["scheduled_for"]) - (due - tick)).total_seconds() < 0.001
         house.change(job.id, Pause(ME))
+        house.change(job.id, Resume(ME))
+        assert house.claim(scheduler) + house.claim(scheduler) == []
+        house.change(job.id, Pause(ME))
         house.bed.pass_time((due - tick).total_seconds())
-        assert [d.scheduled_for for d in house.claim(scheduler)] == [run["scheduled_for"]]
+        assert house.claim(scheduler) == []
+        house.change(job.id, Resume(ME))
+        first, *caught_up = sorted(d.scheduled_for for d in house.claim(scheduler))
+        assert (first, len(caught_up)) == (run["scheduled_for"], int("every" in kind))
         house.cancel(job.id)
 
 

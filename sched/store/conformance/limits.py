@@ -320,7 +320,7 @@ def test_a_retry_passes_a_limit_that_is_newer_than_its_run(house: House) -> None
     gate.submit(1, 2)
     first, second = gate.begin()
     gate.end(first, kind="retry", seconds=60, error=_ERROR)
-    gate.change(PauseLimit("queue:mail", None, "me"))
+    gate.change(PauseLimit("queue:mail", 3600, "me"))
     gate.end(second, kind="retry", seconds=60, error=_ERROR)
     house.bed.pass_time(61)
     assert gate.claim() == []

@@ -55,7 +55,7 @@ def write_held(store: Base, job_id: str, runs: Sequence[HeldRun]) -> Steps[None]
     for key, old in (yield from store.runs_of(changes)).items():
         _, limits, by, at, reason, again = changes[key]
         run = old._replace(paused_by=by, paused_at=at, paused_reason=reason)
-        changed.append(run.withdrawn(now)._replace(limits=limits) if again else run.held(limits))
+        changed.append(run.withdrawn(max(now, run.due_at))._replace(limits=limits) if again else run.held(limits))
     yield from store.write(changed)
 
 

@@ -181,7 +181,7 @@ def test_changes_wake_a_sleeping_scheduler_only_if_needed(house):
             (lambda: update(every=3), True),
             (lambda: house.change(job.id, Pause("me@here")), False),
             (lambda: house.change(job.id, Resume("me@here")), True),
-            (lambda: house.change("mail", Pause("me@here", queue=True)), False),
+            (lambda: house.change("mail", Pause("me@here", queue=True)), True),  # as each change of a limit
             (lambda: house.change("mail", Resume("me@here", queue=True)), True),
         ):
             do()

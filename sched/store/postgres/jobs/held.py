@@ -32,13 +32,13 @@ insert into rota.job (id, part, {JOB_TO_RUN}, scheduled_for, next_run_at, create
 select job_id, part, {JOB_TO_RUN}, scheduled_for, due_at, least(due_at, claimed_at), '[]' from gone
 """
 
-# Pauses or resumes held runs. With `again`, a run is no longer held, and a scheduler checks its limits again. Such a run
-# gets `claimed_at` set to now, because the search for stuck runs skips old claims (ALIVE in fragments.py).
+# Pauses or resumes held runs. With `again`, a run is no longer held, and a scheduler checks its limits again once it is
+# due. `claimed_at` moves to that time, because the search for stuck runs skips old claims (ALIVE in fragments.py).
 WRITE_HELD = f"""
 update rota.run r set limits = x.limits, dispatch = 0, paused_by = x.by, paused_at = x.at, paused_reason = x.reason,
   state = case when x.again then 'waiting' else 'held' end,
-  ready_at = case when x.again then clock_timestamp() else {HELD} end,
-  claimed_at = case when x.again then clock_timestamp() else r.claimed_at end
+  ready_at = case when x.again then greatest(clock_timestamp(), r.due_at) else {HELD} end,
+  claimed_at = case when x.again then greatest(clock_timestamp(), r.due_at) else r.claimed_at end
 from unnest(%(tick)s::timestamptz[], %(limits)s::text[], %(by)s::text[], %(at)s::timestamptz[], %(reason)s::text[], %(again)s::boolean[])
   x(tick, limits, by, at, reason, again)
 where r.job_id = %(id)s and r.scheduled_for = x.tick
