@@ -23,11 +23,11 @@ import rota.cli.main  # adds the commands to the app
 import rota.commands
 import rota.testing
 import typer.main
+from private_parts import PARTS, Part
 from rota.cli.common import EXIT_CODES, app
 from rota.sched.apps.app import ScheduleOptions
 from rota.sched.base.durations import duration_text
 from rota.sched.base.ids import RunKey
-from rota.sched.base.private_parts import PARTS, Part
 from rota.sched.client.explain.findings import TROUBLE
 from rota.sched.client.explain.reasons import CODES, Reason
 from rota.sched.gateway.client import TIMEOUT
@@ -513,25 +513,20 @@ def python_page() -> Iterator[str]:
 PRIVATE_PARTS = """
 Rota uses these parts of other libraries, although they are private or undocumented. An update of a library may change them.
 
-A process looks for the parts that it needs when it starts as a member, opens a client, makes a sandbox, or starts Django. If one is missing, it
-stops with an error that names the library, its version and the part. Go back to the version that you had before, or upgrade Rota.
-`requirements-dev.txt` has the versions with which Rota is tested.
-
-If your process imports a library only later, Rota looks for the names in its source, and imports it only if one seems missing.
-For an imported library, Rota also
-compares the parameters. No check can see that a part behaves differently, so try an update before you deploy it.
+A test checks that each part exists in the versions of `requirements-dev.txt`. No test can see that a part of a later version behaves
+differently, so try an update before you deploy it.
 """
 
 
 def part_row(part: Part) -> tuple[str, str, str]:
     """The place, the names without their parameters, and the reason."""
     names = [f"`{each}`".replace("|", "` or `") for each in re.sub(r"\(.*?\)", "", part.names).split()]
-    optional = " Rota also starts without it." if part.when is None else ""
+    optional = " Rota also starts without it." if part.optional else ""
     return f"`{part.place.replace(':', '.')}`", ", ".join(names), part.reason + optional
 
 
 def private_parts_page() -> Iterator[str]:
-    """From the table that the check at the start uses."""
+    """From the table that a test compares with the source and with the libraries."""
     yield "# Private parts of libraries"
     yield PRIVATE_PARTS.strip()
     for library in dict.fromkeys(part.library for part in PARTS):

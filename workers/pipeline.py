@@ -47,7 +47,6 @@ from rota.sched.model.attempts import Begins, End, entry
 from rota.sched.model.limits.held import AHEAD_SECONDS
 from rota.sched.model.limits.pace import MOMENT
 from rota.sched.model.states import is_idle, of_later_release
-from rota.sched.store.optional import SuspectRuns, lacks
 from rota.workers.attempts.attempt import NOT_REPEATED, Attempt, Bundle, DeliveredRun
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.attempts.judge_attempt import has_failed, judge
@@ -132,7 +131,6 @@ class Pipeline:
         self._inbox = FairQueue() if self.weighted is None else self.weighted
         self.messages = Messages(self.consumer, self.publisher, self.stats, self._inbox)
         self._suspects = Suspects(self.slots, self.messages, self.locks)
-        self._knows_suspects = not lacks(self.store, SuspectRuns)
         self._breakers = BreakerReports(self.member)
         self.writes = Committers(self.pools, self._written, self._write_failed)
         self._beginning = asyncio.Lock()
@@ -254,8 +252,8 @@ class Pipeline:
     async def _begin(self, batch: dict[RunKey, DeliveredRun]) -> None:
         """Begins a batch of runs and passes them to the executor. Settles the messages of runs that did not begin."""
         refs = [(key, delivered.work.dispatch) for key, delivered in batch.items()]
-        options = {"suspects": batch.keys() == {self._suspects.turn}} if self._knows_suspects else {}
-        begin = self.store.begin(self.member, refs, self.handlers, self.settings.unknown_after, **options)
+        alone = batch.keys() == {self._suspects.turn}
+        begin = self.store.begin(self.member, refs, self.handlers, self.settings.unknown_after, suspects=alone)
         async with self._beginning:
             try:
                 begins = await self.begin_link.run(begin)

@@ -49,7 +49,6 @@ from rota.sched.member.stats import Stats
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.store import open_store
 from rota.sched.store.member_links import MemberLinks
-from rota.sched.store.optional import OnDead, lacks
 from rota.sched.store.values import OtherBroker
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.held_ends import leave_without_threads
@@ -184,11 +183,6 @@ class Worker:
         self._queues = served_queues(app, parse_queues(settings.queues))
         self._weights = queue_weights(app, settings)
         self._store = open_store(settings.store)
-        options = {name for each in app.apps for row in rows_of(each) for name in row.options}
-        if "on_dead" in options and lacks(self._store, OnDead):
-            raise UsageError(
-                f"app {app.name} has an on_dead, which this store would never call: leave it out, or use another store"
-            )
         self._links = links = MemberLinks(self._store, "worker")
         self._begin_link, self._end_link = links.link("worker begin"), links.link("worker finish")
         self._pools = Pools(self._store, settings.concurrency)
@@ -213,7 +207,7 @@ class Worker:
         self._cancel_requested = asyncio.Event()
         self._cut_off: dict[int, list[Begun]] = {}
         """The unfinished runs of each earlier member id whose lease expired while the store was unreachable."""
-        self._limited = "limit" in options
+        self._limited = any("limit" in row.options for each in app.apps for row in rows_of(each))
         self._retiring = asyncio.Event()
         self._finished = False
         self._prefetch: Prefetch | None = None

@@ -15,7 +15,6 @@ from rota.sched.client.lists import check_state, full_id
 from rota.sched.model.needs import ADDED, MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs import waiters
-from rota.sched.store.common.needs.submit import keeping_needs
 from rota.sched.store.transaction import Steps, transaction
 
 if TYPE_CHECKING:
@@ -41,7 +40,7 @@ async def batch(client: Reader, view: JobView) -> dict[str, Any] | None:
     needs = view.needs
     if view.job is None:
         with suppress(NotMigrated, UsageError):  # this store keeps no members
-            _, _, needs = await client.run(_count(keeping_needs(client.store), view.id, waiters.NAMED))
+            _, _, needs = await client.run(_count(client.store, view.id, waiters.NAMED))
     return await _shown(client, view.id, needs, await _all(client, view.id, "")) if needs and needs["members"] else None
 
 
@@ -56,7 +55,7 @@ async def members(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
     if state and after and not (after.isdecimal() and len(after) < 10):
         raise _no_member(after)
     start = int(after) if state and after else 0
-    job, found, needs = await client.run(_count(keeping_needs(client.store), query.get("id", ""), start + SHOWN))
+    job, found, needs = await client.run(_count(client.store, query.get("id", ""), start + SHOWN))
     if not found:
         raise NotFound(f"job {short(job)} has no members")
     if state:
@@ -105,7 +104,7 @@ async def _all(client: Reader, job: str, after: str) -> Page:
         if not (place.isdecimal() and len(place) <= 10 and int(place) <= ADDED and (last := full_id(member))):
             raise _no_member(after)
         start = job, int(place), last
-    read = transaction(pinned=True, reads=True)(keeping_needs(client.store).member_rows)
+    read = transaction(pinned=True, reads=True)(client.store.member_rows)
     rows = await client.run(read(start, SHOWN + 1, results=False))
     following = "{}:{}".format(*rows[SHOWN - 1]) if len(rows) > SHOWN else ""
     return Page([BatchMember.stored(*row[1:]) for row in rows[:SHOWN]], following)

@@ -16,8 +16,6 @@ from rota.sched.client.client import AsyncClient
 from rota.sched.client.explain import examining
 from rota.sched.client.redrive import judging
 from rota.sched.model.backfill import Backfill
-from rota.sched.store.common.order import keeping_order
-from rota.sched.store.optional import OrderKeys, lacks
 from rota.sched.store.transaction import transaction
 from rota.sched.store.views import Filter
 
@@ -55,9 +53,9 @@ class Reader(AsyncClient):
     @request
     def job_of_key(self, order_key: str) -> Plan[str | None]:
         """The id of the first job of an order key, or else of the key's job that has ended last."""
-        if lacks(self.store, OrderKeys) or not order_key.isprintable():
+        if not order_key.isprintable():
             return None
-        firsts = yield transaction(reads=True)(keeping_order(self.store).first_jobs)([order_key])
+        firsts = yield transaction(reads=True)(self.store.first_jobs)([order_key])
         if firsts and firsts[0].job_id:
             return str(firsts[0].job_id)
         past = yield self.store.find("history", Filter(order_key=order_key, recent=True, limit=1))

@@ -7,14 +7,14 @@ back.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Protocol, cast, runtime_checkable
+from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.client import plans
 from rota.sched.model import request as requests
 from rota.sched.model.declared_schedules import Applied as Applied  # noqa: PLC0414, TC002 - programs import it from here
-from rota.sched.store.common.apply import Applying, apply_schedules
+from rota.sched.store.common.apply import apply_schedules
 from rota.sched.store.transaction import Steps, Transaction
 
 if TYPE_CHECKING:
@@ -54,7 +54,7 @@ def applying(store: Store, app: AnyApp, by: str, *, prune: bool | None, dry_run:
         done = []
         for own in app.apps:
             jobs = [_job(own, name) for name in own.schedules]
-            found = yield from apply_schedules(cast("Applying", store), own.name, jobs, by, prune=prune is not False)
+            found = yield from apply_schedules(store, own.name, jobs, by, prune=prune is not False)
             removed = [each.name for each in found if each.what == "removed"]
             if removed and not prune and all(each.built_in for each in own.schedules.values()):
                 raise Refused(

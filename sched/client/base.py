@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rota.sched.client.lists import AsyncRows, Listing, Rows
     from rota.sched.client.plans import Plan
     from rota.sched.model.policy import Duration
-    from rota.sched.store.optional import Watcher
+    from rota.sched.store.features import Watcher
     from rota.sched.store.protocol import Store
 
 P = ParamSpec("P")

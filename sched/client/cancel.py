@@ -23,7 +23,6 @@ from rota.sched.model.edits import Cancelled
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.names import find_handler, unknown
 from rota.sched.model.states import LISTED_STATES
-from rota.sched.store.optional import OrderKeys, lacks
 from rota.sched.store.transaction import transaction
 from rota.sched.store.views import JOB_STATES, Filter
 
@@ -98,7 +97,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
         )
     kinds: list[RowKind] = []
     of_runs = [name for name in RUN_FILTERS if name not in JOB_FILTERS and which.get(name) is not None]
-    in_line = state == "waiting" and not of_runs and not lacks(store, OrderKeys)
+    in_line = state == "waiting" and not of_runs
     if (state not in LISTED_STATES and not of_runs) or (in_line and "order_key" in given):
         kinds.append("job")
     if state not in JOB_STATES:

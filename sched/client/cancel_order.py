@@ -14,7 +14,6 @@ from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import split_run
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import above, top_down
-from rota.sched.store.optional import Children, Needs, OrderKeys, lacks
 from rota.sched.store.transaction import transaction
 
 if TYPE_CHECKING:
@@ -50,17 +49,17 @@ class Dependents:
 def dependents_of(store: Any, ids: Sequence[str]) -> Steps[Dependents]:
     """Reads all that waits for these jobs, at any height, and the places of both."""
     dependents = Dependents()
-    seen = level = set() if lacks(store, Needs) else {*ids}
+    seen = level = {*ids}
     while edges := (yield from above(store, level)):
-        calls = [] if lacks(store, Children) else (yield from store.callers(sorted({edge.waiter for edge in edges})))
+        calls = yield from store.callers(sorted({edge.waiter for edge in edges}))
         dependents.pairs += [
             *((edge.waiter, edge.member) for edge in edges),
             *((call.run.job_id, call.id) for call in calls),
         ]
         level = {call.run.job_id for call in calls} - seen
         seen = seen | level
-    if not lacks(store, OrderKeys):  # the cancel of a member also ends its waiters, which may lead lines
-        dependents.places = yield from store.places_of(sorted({*ids, *(waiter for waiter, _ in dependents.pairs)}))
+    # The cancel of a member also ends its waiters, which may lead lines.
+    dependents.places = yield from store.places_of(sorted({*ids, *(waiter for waiter, _ in dependents.pairs)}))
     return dependents
 
 
@@ -68,7 +67,7 @@ def dependents_of(store: Any, ids: Sequence[str]) -> Steps[Dependents]:
 def in_cancel_order(store: Any, targets: Sequence[str]) -> Steps[list[str]]:
     """Sorts the names of jobs and runs. Unrelated ones keep their order, also if they name nothing."""
     ids: dict[str, str] = {}
-    for target in () if lacks(store, Needs) and lacks(store, OrderKeys) else targets:
+    for target in targets:
         with suppress(NotFound, Refused, UsageError):
             ids[target] = yield from find_job(store, split_run(target)[0])
     jobs = dict.fromkeys(ids.get(target, target) for target in targets)

@@ -26,7 +26,6 @@ from rota.sched.model.limits.held import AHEAD_SECONDS
 from rota.sched.model.needs import MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs import waiters
-from rota.sched.store.common.needs.submit import keeping_needs
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter
 
@@ -59,7 +58,7 @@ class Members(Listing[BatchMember]):
         check_flags(deep=deep)
 
     def next_page(self, store: Store) -> Plan[Sequence[BatchMember]]:
-        able, results = keeping_needs(store), self._state in {None, "succeeded"}
+        able, results = store, self._state in {None, "succeeded"}
         if not self._found:
             job = yield _find(able, self._todo[0], None)
             self._todo, self._found = (yield _waiters_below(able, job, deep=self._deep))[::-1], True
@@ -106,7 +105,7 @@ def cancelling_members(  # noqa: PLR0913 - the fields of the request
 
     After an interruption, repeating the request does the rest.
     """
-    target = yield _find(keeping_needs(store), target, sender)
+    target = yield _find(store, target, sender)
     done: dict[str, Cancelled] = yield replace(_change_all([target], cancel), dry=dry_run)
     done |= yield from _changing_below(
         store, target, {*OPEN, "dead"}, cancel, dry_run=dry_run, waits=not (dry_run or borrowed)
@@ -124,7 +123,7 @@ def cancelling_families(
     families, pairs = dict[str, set[str]](), []
     for target in targets:
         with suppress(Refused):
-            job = yield _find(keeping_needs(store), target, None)
+            job = yield _find(store, target, None)
             pairs += (below := (yield from _below(store, job)))
             families[target] = {job, *(member.job_id for _, member in below if member.state in {*OPEN, "dead"})}
     done, results = (yield from _in_order(store, pairs, set[str]().union(*families.values()), cancel)), {}
@@ -137,8 +136,6 @@ def cancelling_families(
 def pausing(store: Store, target: str, change: Pause | Resume) -> Plan[PauseResult]:
     """Pauses or resumes a job, and its members on request. A batch that was paused with its members is always resumed with them."""
     check_flags(members=change.members)
-    if change.members:
-        keeping_needs(store)
     ended, pauses = None, isinstance(change, Pause)
     try:
         done: PauseResult = yield store.change(target, change)
@@ -146,7 +143,7 @@ def pausing(store: Store, target: str, change: Pause | Resume) -> Plan[PauseResu
         if not change.members:
             raise
         # The job has ended, for example by a cancel, but its members may still be live.
-        ended, done = error, PauseResult((yield _find(keeping_needs(store), target, change.sender)), False, False)
+        ended, done = error, PauseResult((yield _find(store, target, change.sender)), False, False)
     if not change.members and done.members is None:
         if pauses and done.changed:
             yield from outlasting_begun(store, Filter(job=done.id), done.at)
@@ -212,7 +209,7 @@ def _changing_below(  # noqa: PLR0913 - keywords
     done, seen, running = dict[str, T](), {target}, {target}
     for first in chain([True], repeat(False)):
         for job_id in running if waits else ():
-            yield transaction()(keeping_needs(store).await_end)(job_id)
+            yield transaction()(store.await_end)(job_id)
         pairs = yield from _below(store, target)
         if not ((chosen := {member.job_id for _, member in pairs if member.state in states} - seen) or first):
             break
@@ -249,7 +246,7 @@ def forbidden_below(store: Any, target: str, sender: Sender | None, without: Col
             found += not (yield from store.permitted(sender, job))
         return found
 
-    pairs = yield from _below(store, (yield _find(keeping_needs(store), target, sender)))
+    pairs = yield from _below(store, (yield _find(store, target, sender)))
     jobs, total = sorted({member.job_id for _, member in pairs if member.state in OPEN} - {*without}), 0
     for n in range(0, len(jobs), TOGETHER):
         total += yield count(jobs[n : n + TOGETHER])
@@ -261,7 +258,7 @@ def dead_below(store: Store, target: str) -> Plan[list[str]]:
 
     Omits a member that has no dead run itself, and counts as dead only because it waits for dead jobs.
     """
-    pairs = yield from _below(store, (yield _find(keeping_needs(store), target, None)))
+    pairs = yield from _below(store, (yield _find(store, target, None)))
     waiting = {waiter for waiter, member in pairs if member.state == "dead" or member.state in OPEN}
     dead = list({member.job_id: None for _, member in pairs if member.state == "dead"})
     for job in waiting.intersection(dead):
@@ -272,7 +269,7 @@ def dead_below(store: Store, target: str) -> Plan[list[str]]:
 
 def _below(store: Store, job: str) -> Plan[list[tuple[str, BatchMember]]]:
     """The members at all depths that have not succeeded, each with its waiter."""
-    able, found, seen = keeping_needs(store), [], {job}
+    able, found, seen = store, [], {job}
     todo = yield _with_members(able, [job])
     while todo:
         waiter, owner = todo.pop()

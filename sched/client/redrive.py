@@ -24,7 +24,6 @@ from rota.sched.model.edits import check_new_args
 from rota.sched.model.filters import RUN_FILTERS, Which, checked
 from rota.sched.model.steps import check_name
 from rota.sched.store.common.redrive_rules import with_refusals
-from rota.sched.store.optional import RedriveArguments, lacks
 from rota.sched.store.transaction import transaction
 from rota.sched.store.views import Filter
 
@@ -65,13 +64,6 @@ def dead_filter(runs: Sequence[str | RunKey], *, everything: bool = False, **whi
     return DeadFilter(list(map(_key, runs)), **given)
 
 
-def check_supported(store: Store, which: Mapping[str, Any]) -> None:
-    """Raises UsageError for a filter that the store would ignore in a redrive or discard."""
-    for name in RUN_FILTERS.keys() - store.dead_filters:
-        if which.get(name) is not None:
-            raise UsageError(f"this store cannot select dead runs by {name}: list them with `rota dead`, and name them")
-
-
 def selecting(
     store: Store,
     given: Sequence[str | RunKey | JobRef],
@@ -96,7 +88,6 @@ def selecting(
             page: Page = yield store.find("dead", Filter(job=job, limit=None))
             runs += [RunKey(row["job_id"], row["scheduled_for"]) for row in page.rows]
         return replace(dead_filter(runs), members=True) if runs else None
-    check_supported(store, which)
     names: list[str | RunKey] = [named(name) for name in given]
     until = which.get("until")
     if until is not None and names and (yield from _only_jobs(store, names)):
@@ -183,8 +174,6 @@ def redriving(
     """Runs dead runs again. Raises UsageError if no handler accepts the new arguments."""
     if which is None:
         return DeadResult()
-    if how.arg and lacks(store, RedriveArguments):
-        raise UsageError("this store cannot change single arguments in a redrive: give all of them, with args")
     if rate := how.per_second:
         which = replace(which, portion=max(LEAST_PORTION, min(PORTION, round(rate * PAUSE))))
     return (yield from _walk(lambda portion: store.redrive(portion, how), which, progress, rate, dry_run=dry_run))

@@ -11,7 +11,6 @@ import threading
 import time
 from copy import copy
 from dataclasses import dataclass, field
-from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError, Unreachable
@@ -19,7 +18,6 @@ from rota.sched.base.sizes import LARGE
 from rota.sched.client.alarm import Alarm, Nap
 from rota.sched.handlers.context import CURRENT
 from rota.sched.store.common.submit import BATCH, all_or_none, submit_jobs
-from rota.sched.store.optional import LockWaits, lacks
 from rota.sched.store.shared_links import SHARE_SECONDS, still_waiting
 from rota.sched.timing.schedule import Once
 
@@ -63,11 +61,7 @@ class SharedCommits:
         may have to wait for a free connection of its worker.
         """
         simple = isinstance(job.when, Once) and job.on_conflict == "refuse" and not job.needs and len(job.args) <= LARGE
-        return simple and (job.plain or self._shares_keys) and not job.order_key and CURRENT.get() is None
-
-    @cached_property
-    def _shares_keys(self) -> bool:
-        return not lacks(self._store, LockWaits)
+        return simple and (job.plain or self._store.bounds_lock_waits) and not job.order_key and CURRENT.get() is None
 
     def first_try(self, job: NewJob) -> Plan[list[JobRef]]:
         """Tries once to store a job. After Unreachable, the caller repeats the submit alone."""

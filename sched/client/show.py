@@ -19,9 +19,8 @@ from rota.sched.base.stored_words import SERIES, Skip
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.states import SLEEPING
 from rota.sched.store.common.children import family
-from rota.sched.store.common.order import keeping_order, place_in_line
-from rota.sched.store.common.steps import keeping_steps, shown
-from rota.sched.store.optional import Children, KeptSteps, lacks
+from rota.sched.store.common.order import place_in_line
+from rota.sched.store.common.steps import shown
 from rota.sched.store.views import Filter, JobView
 from rota.sched.timing.edit import RULES
 from rota.sched.timing.ticks import next_tick
@@ -58,12 +57,12 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
             return JobView(whole.id, whole.job)
         raise
     if steps and any(row.get("order_key") for row in (view.job or {}, *view.runs, *view.dead, *view.history)):
-        view = replace(view, order=(yield place_in_line(keeping_order(store), view.id)))
-    if not steps or lacks(store, KeptSteps):
+        view = replace(view, order=(yield place_in_line(store, view.id)))
+    if not steps:
         return view
     ticks = [run["scheduled_for"] for run in (*view.runs, *view.dead, *view.history)]
-    stored, signals = yield shown(keeping_steps(store), view.id, ticks)
-    stored, parents = (stored, []) if lacks(store, Children) else (yield family(store, view.id, stored))
+    stored, signals = yield shown(store, view.id, ticks)
+    stored, parents = yield family(store, view.id, stored)
     return replace(view, runs=[*map(_with_progress, view.runs)], steps=stored, signals=signals, parents=parents)
 
 

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from rota.sched.handlers.handler import Handler
     from rota.sched.model.job import ResultType
     from rota.sched.model.policy import Duration
-    from rota.sched.store.optional import Watcher
+    from rota.sched.store.features import Watcher
     from rota.sched.store.protocol import Store
     from rota.sched.store.views import Row
 

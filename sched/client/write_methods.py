@@ -429,11 +429,11 @@ class WriteMethods(Base):
         """
         from rota.sched.client.show import naming
         from rota.sched.model.steps import new_signal
-        from rota.sched.store.common.steps import keeping_steps, send_signal
+        from rota.sched.store.common.steps import send_signal
 
         signal = new_signal(name, value, key, self.name)
         job, tick = yield from naming(self.store, str(target) if isinstance(target, RunKey) else named(target))
-        send = send_signal(keeping_steps(self.store), job, tick, signal)
+        send = send_signal(self.store, job, tick, signal)
         remedy = "send it again with the same key" if key else "`rota show` lists the signals of the job"
         run, connection = plans.calling_run(), plans.joining(self.store, connection)
         call = [str(named(target)), name, value]

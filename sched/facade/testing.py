@@ -35,7 +35,6 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from rota.sched.apps.app import App
 from rota.sched.apps.several_apps import together
-from rota.sched.base import private_parts
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.durations import rfc3339, seconds, utc
 from rota.sched.base.errors import RotaError, UsageError
@@ -178,7 +177,6 @@ class Sandbox:
             raise UsageError(f"app is {quoted(app)}: give a rota.App, or a list of them")
         check_flags(limits=limits, eager=eager)
         app = together(each.load() for each in apps)
-        private_parts.check()
         self.app: App = app
         self._limits = limits
         self.now = datetime.now(UTC) if start is None else utc(start, "start")

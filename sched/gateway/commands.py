@@ -27,7 +27,7 @@ from rota.sched.broker.parked import USER_HEADER, sender
 from rota.sched.broker.topology import OWN
 from rota.sched.client.cancel import cancelling
 from rota.sched.client.members import forbidden_below, pausing
-from rota.sched.client.redrive import check_supported, dead_filter, how_to_redrive, redriving
+from rota.sched.client.redrive import dead_filter, how_to_redrive, redriving
 from rota.sched.gateway import schemas
 from rota.sched.gateway.schemas import BODY_LIMIT
 from rota.sched.handlers.signature import check_args
@@ -51,7 +51,7 @@ from rota.sched.model.names import unambiguous
 from rota.sched.model.needs import check_size
 from rota.sched.model.request import Options, Submission, new_job
 from rota.sched.model.steps import NAME_LIMIT, check_name, new_signal
-from rota.sched.store.common.steps import keeping_steps, send_signal
+from rota.sched.store.common.steps import send_signal
 from rota.sched.timing.schedule import when_from_json
 
 if TYPE_CHECKING:
@@ -300,11 +300,10 @@ def _read_redrive(body: dict[str, Any], delivery: Delivery, user: str) -> Comman
     own = new_job_id()  # the scheduler itself repeats a request whose answer is lost
     how = replace(how, id=_digest(body, delivery, user) if delivery.properties.message_id else own)
     how = replace(how, delivery=None if delivery.redelivered else own[-8:])
-    return partial(_redrive, body, which, how)
+    return partial(_redrive, which, how)
 
 
-def _redrive(body: Mapping[str, Any], which: DeadFilter, how: Redrive, store: Store) -> Plan[dict[str, Any]]:
-    check_supported(store, body)
+def _redrive(which: DeadFilter, how: Redrive, store: Store) -> Plan[dict[str, Any]]:
     return redriven((yield from redriving(store, which, how)))
 
 
@@ -323,7 +322,7 @@ def _read_signal(body: dict[str, Any], delivery: Delivery, user: str) -> Command
 
 
 def _signal(job: str, tick: str | None, signal: NewSignal, sender: Sender, store: Store) -> Plan[dict[str, Any]]:
-    sent = yield send_signal(keeping_steps(store), job, tick, signal, sender)
+    sent = yield send_signal(store, job, tick, signal, sender)
     return {"ok": True, "job_id": sent.job_id, "duplicate": sent.duplicate}
 
 

@@ -12,7 +12,7 @@ from rota.sched.base.arguments import MOST
 from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import loads
 from rota.sched.model.edits import with_args
-from rota.sched.model.filters import Selection, by_position, one_line
+from rota.sched.model.filters import Selection, one_line
 from rota.sched.model.refusals import WORDS
 
 if TYPE_CHECKING:
@@ -105,7 +105,7 @@ def has_cause(reason: str, cause: str) -> bool:
 PORTION, LEAST_PORTION = 500, 100
 """The most dead runs that one transaction reads, without a rate and with a low one."""
 
-ALIVE, TOOK_EFFECT, SPARED, ELSEWHERE = (WORDS[kind] for kind in ("alive", "took_effect", "spared", "elsewhere"))
+ALIVE, SPARED, ELSEWHERE = (WORDS[kind] for kind in ("alive", "spared", "elsewhere"))
 
 
 def mentions(text: str, reason: str | None, errors: object) -> bool:
@@ -175,7 +175,6 @@ class Earlier:
         self.keys_back |= batch.keys_back
 
 
-@by_position("keys queue handler tenant error cause since until max_redrives limit sender portion after ready_from")
 @dataclass(frozen=True, slots=True)
 class DeadFilter(Selection):
     """Selects dead runs: those in `keys`, or all runs that match every other field. The oldest death comes first."""
@@ -212,7 +211,7 @@ class Redrive:
     per_second: float | None = None
     """The rate at which schedulers publish the runs."""
     arg: str | None = None
-    """New values for some arguments, as JSON text. Only a store with the flag `redrives_arg` supports this."""
+    """New values for some arguments, as JSON text."""
     from_step: str | None = None
     """The runs repeat this step and the later ones. A run that has no such step stays dead."""
     id: str | None = None

@@ -12,8 +12,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime  # noqa: TC003 - `get_type_hints` reads it
-from functools import wraps
-from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple, TypedDict, TypeVar, get_type_hints
+from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple, TypedDict, get_type_hints
 
 from rota.sched.base.arguments import check_filled, check_storable, check_text, quoted
 from rota.sched.base.durations import utc
@@ -22,9 +21,8 @@ from rota.sched.base.storable import as_text
 from rota.sched.model.job import JobRef
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable
+    from collections.abc import Collection, Iterable
 
-S = TypeVar("S", bound="Selection")
 
 LONGEST = 1_000
 """The longest text of a filter, in characters."""
@@ -103,25 +101,6 @@ class Selection:
     def __post_init__(self) -> None:
         if self.cause is not None:
             object.__setattr__(self, "cause", one_line(self.cause))
-
-
-def by_position(order: str) -> Callable[[type[S]], type[S]]:
-    """Lets a subclass of Selection also take the fields in `order` by position. Adding a filter does not shift them."""
-    names = tuple(order.split())
-
-    def decorate(cls: Any) -> Any:
-        by_name = cls.__init__
-
-        @wraps(by_name)
-        def init(self: Selection, *values: Any, **named: Any) -> None:
-            if len(values) > len(names):
-                raise TypeError(f"{cls.__name__} takes at most {len(names)} positional arguments, not {len(values)}")
-            by_name(self, **dict(zip(names, values, strict=False)), **named)
-
-        cls.__init__, cls.__match_args__ = init, names  # type: ignore[misc]
-        return cls
-
-    return decorate
 
 
 class JobKeywords(TypedDict, total=False):

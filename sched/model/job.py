@@ -26,11 +26,6 @@ KEY_RECHECK_SECONDS = 86_400
 
 In that case, housekeeping sets the key's expiry to the present, and so checks it again a day later.
 """
-REPLACED = "replaced jobs"
-"""The label under which `BaseStore.note_replaced` records that `on_conflict="replace"` has replaced a job.
-
-Only a store that has no table for these records uses it, with its general-purpose method `mark`.
-"""
 HISTORY_SECONDS = 14 * 86_400.0
 """A store keeps its history for this many seconds, until a scheduler stores another `history_keep`."""
 FORMER_SECONDS = 14 * 86_400

@@ -26,12 +26,11 @@ from rota.sched.model.attempts import (
     Death,
     Dispatch,
     End,
+    EndKind,
     Standing,
     entry,
     with_error,
 )
-from rota.sched.model.attempts import Begins as Begins  # noqa: PLC0414 - stores import it from here
-from rota.sched.model.attempts import EndKind as EndKind  # noqa: PLC0414 - as above
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits.gates import JOB, only_alone
 from rota.sched.model.policy import from_columns

@@ -38,7 +38,6 @@ from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.scheduler.waiters import Waiters
 from rota.sched.store import open_store
 from rota.sched.store.member_links import MemberLinks
-from rota.sched.store.optional import Needs, StartSignals, lacks
 from rota.sched.store.values import OtherBroker, Swept
 
 if TYPE_CHECKING:
@@ -103,11 +102,8 @@ class Scheduler:
             self._store, self._command_link, broker, self._publisher, longest_hold=settings.longest_hold
         )
         self._depths = Depths(min(QUIET_SECONDS, settings.reconcile_after / 4))
-        self._waiters: Waiters | None = None
-        if not lacks(self._store, Needs):
-            able: Any = self._store
-            self._waiters = Waiters(able, self._command_link, self._settled)
-            able.on_waiters = self._waiters.watch
+        self._waiters = Waiters(self._store, self._command_link, self._settled)
+        self._store.on_waiters = self._waiters.watch
         self._dispatcher: Dispatcher | None = None
         self._member: int | None = None
 
@@ -167,7 +163,7 @@ class Scheduler:
             batch=settings.batch,
             window=settings.confirm_window,
             bundle=settings.bundle,
-            dispatched=self._waiters.dispatched if self._waiters else lambda _: None,
+            dispatched=self._waiters.dispatched,
         )
         heart = Heartbeat(
             store,
@@ -178,9 +174,6 @@ class Scheduler:
             figures=lambda: (self._figures(trust), dispatcher.watermark.value),
         )
         heart.start()
-        scans = [self._waiters.run(dispatcher.pause)] if self._waiters else []
-        if not lacks(store, StartSignals):
-            scans.append(left_signals.scan(store, self._command_link, dispatcher.pause))
         try:
             await until_first(
                 stop.wait(),
@@ -193,7 +186,8 @@ class Scheduler:
                 every(HOUSE_SECONDS, self._keep_house),
                 self._server.watch(settings.beat),
                 broker_care.keep_declared(self._consumer, settings, lambda _: self._consumer.declare()),
-                *scans,
+                self._waiters.run(dispatcher.pause),
+                left_signals.scan(store, self._command_link, dispatcher.pause),
             )
             if stop.is_set():
                 await dispatcher.drain(settings.drain_timeout / 2)

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.member.settings import Settings
 from rota.sched.scheduler import left_signals
-from rota.sched.store.common.needs.submit import keeping_needs
 from rota.sched.store.common.needs.waiters import settle_all
 from rota.sched.store.values import NewMember
 
@@ -73,7 +72,7 @@ class SimulatedScheduler:
         Recording how a needed job has ended also counts as a change. The store may notice at that point that another
         needed job was redriven, and only a further call reads that job's new outcome.
         """
-        done = _finish(settle_all(keeping_needs(self._store), self._link))
+        done = _finish(settle_all(self._store, self._link))
         return bool(done.released or done.cancelled or done.noted)
 
     def _pass_signals_on(self) -> bool:

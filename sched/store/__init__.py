@@ -19,7 +19,6 @@ from importlib import import_module
 from importlib.metadata import entry_points
 from typing import TYPE_CHECKING
 
-from rota.sched.base import private_parts
 from rota.sched.base.errors import UsageError
 from rota.sched.base.extras import find_plugin
 from rota.sched.base.garbage import uncollected
@@ -37,15 +36,6 @@ _POSTGRES = dict.fromkeys(("postgresql", "postgres"), "rota.sched.store.postgres
 
 Importing it directly saves the search for an entry point, which reads a file of every installed package.
 """
-_COMING = {
-    **_POSTGRES,
-    **dict.fromkeys(("mysql", "mariadb"), "pymysql aiomysql"),
-    "sqlite": "aiosqlite",
-}
-"""By scheme, the modules that the store will import later.
-
-`open_store` checks the private parts that Rota uses of them.
-"""
 
 
 def open_store(url: str) -> Store:
@@ -55,12 +45,9 @@ def open_store(url: str) -> Store:
             f"the store's URL is {shown(url)}: give text such as postgresql://USER:PASSWORD@HOST:PORT/DATABASE"
         )
     scheme = url.partition("://")[0].partition("+")[0] if "://" in url else ""
-    try:
-        with uncollected():
-            postgres = scheme in _POSTGRES
-            kind = import_module(_POSTGRES[scheme]).PostgresStore if postgres else find_plugin(ENTRY_POINTS, scheme)
-    finally:  # a missing private part may be why the import failed
-        private_parts.check(*_COMING.get(scheme, "").split())
+    with uncollected():
+        postgres = scheme in _POSTGRES
+        kind = import_module(_POSTGRES[scheme]).PostgresStore if postgres else find_plugin(ENTRY_POINTS, scheme)
     if kind is not None:
         store: Store = kind(url)
         return store

@@ -82,11 +82,6 @@ def with_parts(owner: type[T]) -> type[T]:
     return owner
 
 
-def on_first_use(load: Callable[[], T]) -> T:
-    """A class attribute whose value `load` returns."""
-    return cast("T", _Attribute(load))
-
-
 def load_all() -> None:
     """Imports at once all modules that clients, and the stores opened so far, would import on first use."""
     for name in DEFERRED:

@@ -1,7 +1,7 @@
 """The store's interface: one protocol for each role, and `Store`, which combines them.
 
-A store starts from `BaseStore` (base.py). That class has the calls that are the same in every store, and defaults for the
-capabilities that a store need not have (optional.py).
+A store starts from `BaseStore` (base.py). That class has the calls that are the same in every store. statements.py lists the
+smaller operations from which the rules in `common` build the other calls.
 
 Each method is one transaction. It returns a `Transaction`, which does nothing until a *link* (a connection) runs it and
 then takes effect as a whole or not at all. Writes that must be atomic therefore share a method. Methods take and return
@@ -23,8 +23,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
-from rota.sched.store.optional import Capabilities
-
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
@@ -37,10 +35,16 @@ if TYPE_CHECKING:
     from rota.sched.model.job import JobRef, NewJob
     from rota.sched.model.limits import LimitChange
     from rota.sched.model.names import Clash, HandlerRow
+    from rota.sched.store.statements import Statements
     from rota.sched.store.status import StatusView
     from rota.sched.store.transaction import Steps, Transaction
     from rota.sched.store.values import Claimed, Fired, NewMember, Swept
     from rota.sched.store.views import Check, Filter, JobView, Page, Row, RowKind
+else:
+
+    class Statements(Protocol):
+        """Only type checkers need the statements, and importing them loads all of `common`."""
+
 
 T = TypeVar("T")
 
@@ -167,14 +171,15 @@ class Working(Protocol):
         refs: Sequence[tuple[RunKey, int]],
         handlers: Collection[str] | None = None,
         unknown_after: float = 3600.0,
+        *,
+        suspects: bool = True,
     ) -> Transaction[Begins]:
         """Begins runs if the worker has their handler. `refs` are (key, dispatch number), with each key once. `handlers` None means all.
 
         Ends runs that are too late to begin, and runs whose handler no worker has had for `unknown_after` seconds. Raises
         Superseded if the worker is no longer a live member.
 
-        A store with the capability `SuspectRuns` takes the further keyword `suspects`, which is True by default. If it
-        is False, the store refuses runs that have lost two workers, so that the worker can run them alone.
+        If `suspects` is False, the store refuses and marks runs that have lost two workers, so that the worker can run them alone.
 
         With more than `sizes.FEW` refs, a store may refuse the runs that have large arguments, and mark them as
         `large`. That bounds the size of its response.
@@ -293,7 +298,7 @@ class Reading(Protocol):
         """
 
 
-class Store(Requests, DeadSet, Scheduling, Working, Membership, Names, Duties, Reading, Capabilities, Protocol):
+class Store(Requests, DeadSet, Scheduling, Working, Membership, Names, Duties, Reading, Statements, Protocol):
     """All roles, the links that run their transactions, and schema migrations."""
 
     @property

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NotRequired, TypedDi
 
 from rota.sched.base.check import Check as Check  # noqa: PLC0414 - stores import it from here
 from rota.sched.model.dead import EXACT, cause_of, numbered
-from rota.sched.model.filters import Selection, by_position
+from rota.sched.model.filters import Selection
 from rota.sched.model.limits.held import waits_for_resume
 
 if TYPE_CHECKING:
@@ -181,7 +181,6 @@ class DayRow(TypedDict):
     """The reason why Rota could not delete the day."""
 
 
-@by_position("queue handler tenant state job jobs tick args cause error since until day after recent limit")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Filter(Selection):
     """Selects the rows of a list, `limit` at most (None: all).

@@ -1548,7 +1548,7 @@ MUTATIONS = (
         (
             Edit(
                 "sched/store/common/changes/__init__.py",
-                "if (done.job or done.runs) and not lacks(store, Needs):",
+                "if done.job or done.runs:",
                 "if False:",
             ),
         ),

@@ -21,7 +21,6 @@ from rota.sched.model.needs import Edge
 from rota.sched.model.request import Submission, new_job
 from rota.sched.store.common.needs import waiters
 from rota.sched.store.common.submit import all_or_none, submit_jobs
-from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.transaction import transaction
 from rota.sched.timing.schedule import Once, after, every
 
@@ -97,8 +96,6 @@ class Batches:
 
 @pytest.fixture
 def batches(house: House) -> Iterator[Batches]:
-    if lacks(house.store, Needs):
-        pytest.skip("the store has no needs")
     with closing(Client(house.store, "ann")) as client:
         yield Batches(house, client)
 

@@ -20,8 +20,6 @@ TICK = "2026-01-01T00:00:00.000000Z"
 class AnyStore:
     """A store whose transactions are tuples of their names and arguments."""
 
-    holds_suspects = False
-
     def __getattr__(self, name):
         return lambda *args, **options: (name, args)
 

@@ -244,7 +244,7 @@ class Bridge(Worker):
 
     async def _kill_limited_orphans(self) -> None:
         """Kills the orphans that count against a `running` rule. Only the store knows the rules that operators have set."""
-        limits = await self._end_link.run(transaction(reads=True)(self._store.known_limits)())  # type: ignore[attr-defined]
+        limits = await self._end_link.run(transaction(reads=True)(self._store.known_limits)())
         for number, limit in itertools.product(self._orphans.values(), limits.values()):
             run = (attempt := self._passed[number].attempt).run
             covered = limit.covers(attempt.delivered.queue, run.handler, run.tenant)

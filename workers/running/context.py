@@ -25,7 +25,6 @@ from rota.sched.model.inheritance import INHERITANCE
 from rota.sched.model.job_graph import check_once
 from rota.sched.model.request import REASON_LIMIT, graph, new_job, new_jobs
 from rota.sched.store.common.needs import waiters
-from rota.sched.store.common.needs.submit import keeping_needs
 from rota.sched.store.common.run_receipts import Receipts, signal_once, submit_once
 from rota.sched.store.common.steps import with_signals
 from rota.sched.store.common.submit import in_batches, undone_if_refused
@@ -191,7 +190,6 @@ class RunContext:
         self._record(writes.of_jobs([job], shared.known))
 
     def add_members(self, items: Iterable[Submittable]) -> None:
-        keeping_needs(self._pools.store)
         shared = graph({**self._attempt.pending.known})
         jobs = self._inheriting(new_jobs, items, shared)
         if len(jobs) > MOST_WRITES:
@@ -287,7 +285,7 @@ class RunContext:
                 return
 
     def _members(self, after: Place | None) -> Transaction[tuple[list[BatchMember], Place | None]]:
-        store, handlers = keeping_needs(self._pools.store), getattr(self.app, "handlers", {})
+        store, handlers = self._pools.store, getattr(self.app, "handlers", {})
         typed = {name: each.returns for name, each in handlers.items() if not each.returns.is_plain}
         return waiters.members(store, self.job_id, after, typed=typed)
 

@@ -30,7 +30,7 @@ from rota.sched.model.policy import Policy
 from rota.sched.model.request import new_jobs
 from rota.sched.model.steps import RUN_LIMIT, Wait
 from rota.sched.model.submission import Submission
-from rota.sched.store.common.children import Calls, decide_call, keeping_children
+from rota.sched.store.common.children import Calls, decide_call
 from rota.sched.store.common.needs.graph import left_of
 from rota.sched.store.common.older_members import OlderMembers
 from rota.sched.store.transaction import transaction
@@ -183,7 +183,7 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
     length: float | None,
 ) -> Work[Step]:
     """Returns the result of a call once its children have ended. Raises Suspend if the run goes to sleep before."""
-    attempt, store, pause, ends = steps.attempt, keeping_children(steps.store), POLL_SECONDS[0], None
+    attempt, store, pause, ends = steps.attempt, steps.store, POLL_SECONDS[0], None
     call.number = call.row.number if call.row else steps.new_number(call)
     row = steps.row_of(call)._replace(fingerprints=json.dumps(prints))
     calls = request(Wait(call.name, call.number, [], length, steps.renews), row, room=RUN_LIMIT - steps.bytes)

@@ -17,7 +17,6 @@ from weakref import WeakSet
 from rota.sched.handlers.exceptions import NoRetry, NoSignal, Suspend
 from rota.sched.model.attempts import entry
 from rota.sched.model.steps import Step
-from rota.sched.store.optional import Throwaway, lacks
 from rota.workers.attempts.attempt import Halt
 from rota.workers.attempts.judge_attempt import sleep, verdict_in
 from rota.workers.commits.transaction import TURN
@@ -66,7 +65,7 @@ class Parking:
         """The count of the steps' changes, and since when a thread has kept the run awake with that count."""
         self._resumes_in = 0.0
         """Set if new steps have used the time that a thread could get, so that only a new attempt can wait for it."""
-        self._in_sandbox = not lacks(steps.store, Throwaway)
+        self._in_sandbox = steps.store.throwaway
         self.tasks: WeakSet[asyncio.Task[Any]] = WeakSet()
         self.watched: WeakSet[asyncio.Task[Any]] = WeakSet()
         """The tasks that the run is known to have had, and those of them whose end something like `gather` collects."""

@@ -19,7 +19,7 @@ from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.steps import MOST_STEPS, RUN_LIMIT, Step, call_name, timer_name
-from rota.sched.store.common.steps import keep_calls, keeping_steps
+from rota.sched.store.common.steps import keep_calls
 from rota.sched.store.transaction import run_awaited
 from rota.workers.attempts.attempt import FailedStep, Halt
 from rota.workers.attempts.judge_attempt import judge, off_path
@@ -63,7 +63,7 @@ class StepState:
     def __init__(self, attempt: Attempt, pools: Pools, deadline: float, thread: int) -> None:
         if attempt.handler.hosted:
             raise UsageError("a Celery task cannot have steps or waits: write a Rota handler, and submit it")
-        self.attempt, self.pools, self.store = attempt, pools, keeping_steps(pools.store)
+        self.attempt, self.pools, self.store = attempt, pools, pools.store
         pools.step_commits = pools.step_commits or StepCommits(pools)
         self._deadline, self.thread = deadline, thread
         self.stored: dict[str, Step] | None = None if attempt.run.returned else {}

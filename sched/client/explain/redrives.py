@@ -10,7 +10,6 @@ from rota.sched.model.children import outcomes_of
 from rota.sched.model.needs import OPEN
 from rota.sched.store.common.children import rows_of
 from rota.sched.store.common.redrive_rules import with_refusals
-from rota.sched.store.optional import Children, KeptSteps, lacks
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -26,11 +25,11 @@ DEEPEST = 100
 def with_redrives(store: Any, runs: Sequence[Row], depth: int = 0) -> Steps[list[Row]]:
     """Adds `redrive` (see `redrive_of`), the `refusal` of that redrive, and `old_steps` to dead runs."""
     found = (yield from with_refusals(store, runs)) if runs else []
-    calls = [] if lacks(store, Children) else (yield from store.calls_of(sorted({run["job_id"] for run in runs})))
+    calls = yield from store.calls_of(sorted({run["job_id"] for run in runs}))
     parents = {call.run for call in calls}
     for run in found:
         key = RunKey(run["job_id"], run["scheduled_for"])
-        rows = [] if lacks(store, KeptSteps) or (depth and key not in parents) else (yield from store.steps_of(key))
+        rows = [] if depth and key not in parents else (yield from store.steps_of(key))
         run["old_steps"] = _is_of_0_5(rows)
         if not run["refusal"]:
             run["redrive"] = yield from _redrive(store, run, rows, depth)

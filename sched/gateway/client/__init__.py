@@ -7,7 +7,6 @@ import os
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
-from rota.sched.base import private_parts
 from rota.sched.base.arguments import check_text
 from rota.sched.base.errors import Refused, RotaError, Unreachable, UsageError
 from rota.sched.base.tracing import to_headers
@@ -54,7 +53,6 @@ class BrokerClient:
     """
 
     def __init__(self, address: BrokerAddress, app_id: str | None = None, timeout: Duration = TIMEOUT) -> None:
-        private_parts.check()
         if app_id is not None:
             check_text(app_id, "app_id", 60)  # 255 bytes at most
         self._address = address

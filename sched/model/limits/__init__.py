@@ -19,8 +19,6 @@ from rota.sched.base.arguments import MOST, check_count, check_filled, check_tex
 from rota.sched.base.durations import UNITS, duration_text
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import check_name
-
-# Third-party stores also import the names of `breaker.py` and `gates.py` from here.
 from rota.sched.model.limits.breaker import NEVER as NEVER
 from rota.sched.model.limits.breaker import Breaker as Breaker
 from rota.sched.model.limits.breaker import PauseLimit as PauseLimit
@@ -208,13 +206,9 @@ def without_keys(name: str) -> UsageError:
 LimitChange = SetLimit | UnsetLimit | PauseLimit | ReportOutcomes | EnforceLimits
 
 
-def changed(
-    known: Mapping[str, StoredLimit], change: SetLimit | UnsetLimit | PauseLimit | ReportOutcomes, now: datetime
-) -> StoredLimit:
+def changed(known: Mapping[str, StoredLimit], change: SetLimit | UnsetLimit | PauseLimit, now: datetime) -> StoredLimit:
     """Returns a limit after a change. Raises NotFound for an unknown limit, unless the change can create it."""
     old = known.get(change.name)
-    if old is None and isinstance(change, ReportOutcomes):
-        return StoredLimit(change.name)  # the limit was removed meanwhile
     if old is None and (change.name.partition(":")[1] == "" or isinstance(change, UnsetLimit)):
         names = sorted(name for name in known if not name.startswith("key:"))  # these rows are pauses of single keys
         listed = f"known: {similar(change.name, names)}" if names else "there are no limits yet"
@@ -223,24 +217,6 @@ def changed(
             "queue:NAME and tenant:NAME limit a queue or tenant"
         )
     return change.apply(old or StoredLimit(change.name), now)
-
-
-def announced(known: Mapping[str, StoredLimit], handlers: Mapping[str, Mapping[str, Any]]) -> dict[str, StoredLimit]:
-    """Returns the limits that change when a worker announces its handlers. `handlers` maps each to its options.
-
-    The last announcement wins. Only stores that do not track which workers declare a limit use this function. The
-    others use `declarations.py`.
-    """
-    found = dict(known)
-    for handler, options in handlers.items():
-        mine = dict(options.get("limit") or {})
-        name = mine.pop("name", None)
-        for other in [each for each in found.values() if handler in each.handlers and each.name != name]:
-            found[other.name] = replace(other, handlers=[each for each in other.handlers if each != handler])
-        if name is not None:
-            old = found.get(name, StoredLimit(name))
-            found[name] = replace(old, handlers=sorted({*old.handlers, handler}), code=mine)
-    return {name: limit for name, limit in found.items() if limit != known.get(name)}
 
 
 def check_limit_name(name: str) -> str:

@@ -37,7 +37,6 @@ __all__ = [
     "PACE",
     "SLACK",
     "HeldGroup",
-    "Lane",
     "Slot",
     "Turns",
     "Window",
@@ -55,9 +54,6 @@ PLACE = "place"
 
 The entry also has the number of starts that are left in the turn of the key at that place.
 """
-
-Lane = HeldGroup
-"""The former name of `HeldGroup`, which third-party stores import."""
 
 
 class Window(NamedTuple):

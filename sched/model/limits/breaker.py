@@ -96,7 +96,9 @@ class PauseLimit:
 
     def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:
         """Pauses or resumes the whole limit. A resume also ends the pauses of its keys."""
-        new = _applied(self, old, now)
+        circuit = circuit_of(old, None, dict(old.state), now)
+        self.carry_out(circuit)
+        new = replace(old, state=circuit.state)
         if self.seconds == 0:
             return replace(new, state={name: value for name, value in new.state.items() if name != SWEPT})
         return new
@@ -117,19 +119,3 @@ class ReportOutcomes:
 
     def carry_out(self, circuit: Circuit, active: int | None = None) -> None:
         circuit.report(self.outcomes, self.by, self.error, active=active, again=self.again)
-
-    def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:
-        """Applies only the reported outcomes to the breaker.
-
-        This is for a store that does not count the active runs, and so cannot infer the successes that no worker has
-        reported.
-        """
-        return _applied(self, old, now)
-
-
-def _applied(change: PauseLimit | ReportOutcomes, old: StoredLimit, now: datetime) -> StoredLimit:
-    if change.key is not None:
-        raise UsageError(f"limit {old.name}: this store cannot pause one key: it must inherit `limits` from BaseStore")
-    circuit = circuit_of(old, None, dict(old.state), now)
-    change.carry_out(circuit)
-    return replace(old, state=circuit.state)

@@ -13,7 +13,7 @@ from __future__ import annotations
 import json
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import Conflict, Refused
 from rota.sched.model.declared_schedules import (
@@ -29,10 +29,9 @@ from rota.sched.model.declared_schedules import (
 )
 from rota.sched.model.edits import Cancel, Pause, Update
 from rota.sched.model.policy import NUMBERS, OWN
-from rota.sched.store.common.changes import Changing, StoredJob, note_declared
+from rota.sched.store.common.changes import StoredJob, note_declared
 from rota.sched.store.common.large_args import whole
 from rota.sched.store.common.submit import submit_jobs
-from rota.sched.store.protocol import Store
 from rota.sched.store.views import Filter
 from rota.sched.timing.edit import Exhausted
 from rota.sched.timing.schedule import Schedule
@@ -41,15 +40,12 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rota.sched.model.job import NewJob
+    from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Steps
     from rota.sched.store.views import Row
 
 
-class Applying(Store, Changing, Protocol):
-    """The calls and statements that `apply_schedules` needs. `BaseStore` has or requires all of them."""
-
-
-def apply_schedules(store: Applying, app: str, jobs: Sequence[NewJob], by: str, *, prune: bool) -> Steps[list[Applied]]:
+def apply_schedules(store: Store, app: str, jobs: Sequence[NewJob], by: str, *, prune: bool) -> Steps[list[Applied]]:
     """Stores the declared schedules `jobs`, and returns what differed. Raises Conflict if a name belongs to another schedule.
 
     prune: also end the app's other schedules.
@@ -73,9 +69,11 @@ def apply_schedules(store: Applying, app: str, jobs: Sequence[NewJob], by: str, 
     return done
 
 
-def _end(store: Applying, job_id: str, row: StoredJob, cancel: Cancel) -> Steps[None]:
+def _end(store: Store, job_id: str, row: StoredJob, cancel: Cancel) -> Steps[None]:
     """Ends a locked schedule, and lets its live runs finish. Cancels those of a paused one: no user could resume them."""
-    if row.paused_by is not None or not (yield from store.end_schedule(job_id, cancel.why)):
+    if row.paused_by is None:
+        yield from store.end_schedule(job_id, cancel.why)
+    else:
         yield from store.change(job_id, cancel).steps()
 
 
@@ -90,7 +88,7 @@ class _Apply:
     old job's next tick.
     """
 
-    store: Applying
+    store: Store
     app: str
     by: str
     now: datetime
@@ -258,13 +256,13 @@ class _Apply:
             yield from self.store.write_declarations(changed)
 
 
-def _pause_of_runs(store: Applying, job_id: str | None) -> Steps[list[Any] | None]:
+def _pause_of_runs(store: Store, job_id: str | None) -> Steps[list[Any] | None]:
     """The user who has paused the runs of an ended schedule, and the reason."""
     runs = (yield from store.rows("run", Filter(job=job_id, limit=None))) if job_id else []
     return next(([run["paused_by"], run["paused_reason"]] for run in runs if run.get("paused_by")), None)
 
 
-def _runs_of(store: Applying, job_id: str) -> Steps[int]:
+def _runs_of(store: Store, job_id: str) -> Steps[int]:
     """The number of runs of a job that the store still has."""
     which = Filter(job=job_id, limit=None)
     runs = [*(yield from store.rows("run", which)), *(yield from store.rows("dead", which))]

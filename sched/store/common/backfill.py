@@ -24,7 +24,7 @@ from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.states import STATES
 from rota.sched.store.common.changes import Changing
 from rota.sched.store.common.find_job import find_job
-from rota.sched.store.optional import Backfilling
+from rota.sched.store.features import Backfilling
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter
 

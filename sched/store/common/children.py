@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
-from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.errors import Refused
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.model.attempts import NEVER_CAME, NO_RESULT
 from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, outcome_text
@@ -19,10 +19,8 @@ from rota.sched.model.waits import wait_end
 from rota.sched.store.common.needs.graph import above, drop_children, left_of
 from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, Waiting, blocked_by_dead, summary
 from rota.sched.store.common.older_members import CHILDREN, refuse_older
-from rota.sched.store.common.order import keeping_order
 from rota.sched.store.common.steps import Stepping
 from rota.sched.store.common.submit import all_or_none, submit_jobs
-from rota.sched.store.optional import Children, lacks
 from rota.sched.store.transaction import transaction
 from rota.sched.store.views import Filter
 
@@ -35,7 +33,7 @@ if TYPE_CHECKING:
     from rota.sched.store.views import Row
 
 
-class Calling(Waiting, Stepping, Children, Protocol):
+class Calling(Stepping, Waiting, Protocol):
     """The statements that a store provides for calls."""
 
     def is_stopped(self, key: RunKey) -> Steps[bool]:
@@ -77,13 +75,6 @@ class Called(NamedTuple):
     stop: bool = False
     awaited: str | None = None
     now: str = ""
-
-
-def keeping_children(store: Any) -> Calling:
-    """Returns the store. Raises UsageError if it cannot keep calls."""
-    if lacks(store, Children):
-        raise UsageError("this store cannot keep a job waiting for its children: use a built-in store")
-    return store  # type: ignore[no-any-return]
 
 
 @transaction(pinned=True)
@@ -175,9 +166,9 @@ def _refuse_waiting_for_itself(
             "the call would wait for itself, because a child needs this job or one that waits for it, or has the key of such a job: "
             "give the child another key, or submit it with ctx.follow"
         )
-    places = (yield from keeping_order(store).places_of(known)) if known else ()
+    places = (yield from store.places_of(known)) if known else ()
     keys = {each.order_key for each in (*new, *places)} - {None}
-    for place in (yield from keeping_order(store).places_of(sorted(waiting))) if keys else ():
+    for place in (yield from store.places_of(sorted(waiting))) if keys else ():
         if place.order_key in keys:
             raise Refused(
                 f"the call would wait for itself, because a child has the order key {place.order_key!r} of job {place.job_id}, which "

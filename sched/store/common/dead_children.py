@@ -12,7 +12,6 @@ from rota.sched.model.refusals import Refusal, refusal
 from rota.sched.model.waits import deadline_of, is_just_redriven, wait_end
 from rota.sched.store.common.children import rows_of
 from rota.sched.store.common.needs.graph import above, drop_children, has_finished_work, left_of, unfinished_below
-from rota.sched.store.optional import Children, lacks
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -24,7 +23,7 @@ if TYPE_CHECKING:
 
 def unfit_for_redrive(store: Any, runs: Collection[RunKey]) -> Steps[dict[RunKey, Refusal]]:
     """Says why dead runs must stay dead because of their parents."""
-    if not runs or lacks(store, Children):
+    if not runs:
         return {}
     ids = sorted({key.job_id for key in runs})
     gone = yield from _given_up(store, ids)
@@ -42,7 +41,7 @@ def callers_above(store: Any, ids: Collection[str]) -> Steps[dict[str, set[RunKe
     The way may also lead through a job that needs it, if it exists only for that job.
     """
     found, seen = defaultdict[str, set[RunKey]](set), set[tuple[str, str]]()
-    below = {} if lacks(store, Children) else {job_id: {job_id} for job_id in ids}
+    below = {job_id: {job_id} for job_id in ids}
     while below:
         edges = yield from store.edges_to(sorted(below))
         waiters = sorted({edge.waiter for edge in edges})

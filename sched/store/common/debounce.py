@@ -16,7 +16,6 @@ from rota.sched.base.ids import IdRange
 from rota.sched.model.job import JobRef
 from rota.sched.model.policy import stored_field, to_columns
 from rota.sched.store.common.start_signals import receipt
-from rota.sched.store.optional import Needs, lacks
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
@@ -55,7 +54,7 @@ def with_deadline(store: Any, job: NewJob, *, repeated: bool) -> Steps[NewJob | 
     alike = waiting and waiting[3:] == (job.handler, job.queue, job.tenant, False)
     if not (waiting and alike and deadline <= now) or stored_field(waiting.policy, "expires"):
         return job
-    if not lacks(store, Needs) and (yield from store.edges_to([former])):
+    if (yield from store.edges_to([former])):
         return job  # its parent or waiter would otherwise get the result for other arguments
     yield from store.rewrite(former, waiting.tick, job.args, to_columns(job.policy.to_json())["policy"])
     yield from store.reserve_keys([own])

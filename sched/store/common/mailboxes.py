@@ -19,7 +19,7 @@ from rota.sched.base.errors import UsageError
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from rota.sched.store.optional import Binding
+    from rota.sched.store.features import Binding
 
 LONGEST = 255
 _NO_TEXT = re.compile("[\0\ud800-\udfff]")

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rota.sched.model.edits import Definition
-    from rota.sched.store.optional import MemberFigures
+    from rota.sched.store.features import MemberFigures
     from rota.sched.store.transaction import Steps
 
 

@@ -29,7 +29,7 @@ from rota.sched.model.limits.gates import barrier_of
 from rota.sched.store.common.changes import Changing, discard_if_blocking
 from rota.sched.store.common.debounce import with_deadline
 from rota.sched.store.common.needs.graph import Edges, parts_of, pass_on_end
-from rota.sched.store.optional import FormerKeys, Needs, StartSignals, lacks
+from rota.sched.store.features import FormerKeys, StartSignals
 
 if TYPE_CHECKING:
     from rota.sched.model.job import NewJob
@@ -63,10 +63,6 @@ class Keys(Changing, Edges, FormerKeys, StartSignals, Protocol):
 
     def runner(self, job: NewJob) -> Steps[str | None]:
         """The latest runner of a new job's key, if it has one."""
-
-
-MarkedKeys = Keys
-"""The former name of `Keys`, which third-party stores import."""
 
 
 def take_over(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | NewJob]:
@@ -133,18 +129,9 @@ def _keeps_events(store: Keys, known: str, job: NewJob) -> Steps[bool]:
     return True
 
 
-def take_key(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | None]:
-    """Like `take_over`, for third-party stores that lack the last four statements of `Keys`.
-
-    Returns None if the job is to be stored.
-    """
-    former = None if job.on_conflict == "refuse" else (yield from _free(store, job, repeated=repeated))
-    return former if isinstance(former, JobRef) else None
-
-
 def _replace(store: Keys, known: str, replacement: str) -> Steps[None]:
     """Cancels a job, and the jobs that were submitted only as its `needs`. No retry or redrive brings these back."""
-    parts = (yield from parts_of(store, known)) if not lacks(store, Needs) else []
+    parts = yield from parts_of(store, known)
     change = Cancel(*replacing(replacement))
     # The signals of a job that has ended follow its key, unless they were cancelled with it (`start_signals.py`).
     inherits = (yield from store.unread_signals(known)) and (yield from store.is_there(known))
@@ -156,8 +143,7 @@ def _replace(store: Keys, known: str, replacement: str) -> Steps[None]:
         if not (done.job or done.runs) and (yield from store.is_there(part)):
             yield from store.note_replaced(part, replacement)
             yield from discard_if_blocking(store, part, None, change.why)
-    if not lacks(store, Needs):
-        yield from pass_on_end(store, [known])
+    yield from pass_on_end(store, [known])
 
 
 def _free(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | str | None]:

@@ -15,10 +15,9 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Any, Protocol
 
-from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.errors import Refused
 from rota.sched.model.job import NewJob
 from rota.sched.model.order import COUNTED, GAP, LISTED, Place, jobs_between, stuck
-from rota.sched.store.optional import OrderKeys, lacks
 from rota.sched.store.transaction import transaction
 
 if TYPE_CHECKING:
@@ -88,13 +87,6 @@ class Lines(Protocol):
         """Some places of dead jobs, each with the last position of its line."""
 
 
-def keeping_order(store: Any) -> Lines:
-    """Returns the store. Raises UsageError if it cannot keep jobs in order."""
-    if lacks(store, OrderKeys):
-        raise UsageError("this store cannot keep jobs in order: leave out order_key, or use a built-in store")
-    return store  # type: ignore[no-any-return]
-
-
 # Submits.
 
 
@@ -157,8 +149,6 @@ def refuse_later_members(
     waiters: the jobs that are to wait for the added members, at all depths.
     new, stored: the added members with their own members, and the ids of the members that existed before.
     """
-    if lacks(store, OrderKeys):
-        return
     ids = sorted(stored)
     may_wait = any(job.order_key for job in new) or (
         ids and ((yield from store.places_of(ids)) or (yield from store.with_edges(ids)))
@@ -188,7 +178,7 @@ def after_redrive(store: Any, keys: Mapping[str, str]) -> Steps[None]:
 
     keys: the order key of each redriven job that has one.
     """
-    kept = (yield from keeping_order(store).revive_places(list(keys))) if keys else set()
+    kept = (yield from store.revive_places(list(keys))) if keys else set()
     left = [Place(job_id, key, 0, release_on_dead=True) for job_id, key in keys.items() if job_id not in kept]
     needed = {edge.member for edge in (yield from store.edges_to([place.job_id for place in left]))} if left else ()
     for place in (yield from _at_the_end(store, left)) if left else ():

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.ids import new_job_id
 from rota.sched.model.job import NewJob
-from rota.sched.store.optional import StartSignals, lacks
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
@@ -21,7 +20,7 @@ if TYPE_CHECKING:
 
 def lock_receipt(store: Any, command: str | None) -> Steps[list[Any] | None]:
     """Locks the receipt of the command with this id. Returns its values, or None if it has none."""
-    if command is None or lacks(store, StartSignals):
+    if command is None:
         return None
     yield from store.reserve_keys([_row(command)])
     known = yield from store.read_key(_row(command))
@@ -30,7 +29,7 @@ def lock_receipt(store: Any, command: str | None) -> Steps[list[Any] | None]:
 
 def write_receipt(store: Any, command: str | None, *values: object) -> Steps[None]:
     """Writes a locked receipt. The values take the place of a request's hash, so their JSON has to fit 64 characters."""
-    if command is not None and not lacks(store, StartSignals):
+    if command is not None:
         yield from store.write_key(_row(command, json.dumps(values).rjust(64)))
 
 

@@ -33,8 +33,7 @@ from rota.sched.store.common.on_conflict import Keys
 from rota.sched.store.common.order import after_redrive
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
 from rota.sched.store.common.redrive_rules import choose, comes_later, leave, not_dead
-from rota.sched.store.common.steps import keeping_steps
-from rota.sched.store.optional import KeptSteps, Needs, StartSignals, lacks
+from rota.sched.store.common.steps import Stepping
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -49,7 +48,7 @@ if TYPE_CHECKING:
     """
 
 
-class DeadStatements(Keys, Protocol):
+class DeadStatements(Stepping, Keys, Protocol):
     """The statements that a store provides for redrives and discards."""
 
     def count_dead(self, which: DeadFilter) -> Steps[tuple[datetime, int]]:
@@ -80,7 +79,7 @@ def redrive(store: DeadStatements, which: DeadFilter, how: Redrive, write: Write
     if receipt := (yield from lock_receipt(store, how.id)):
         first, left, delivery = datetime.fromisoformat(receipt[0]), *receipt[1:]
         which = replace(which, limit=left) if how.delivery in {None, delivery} else which
-    elif how.id and not lacks(store, StartSignals):
+    elif how.id:
         first = yield from store.clock()
     batch, written = yield from _take(store, which, write, replace(how, first=first) if receipt else how)
     batch.duplicate = bool(receipt)
@@ -114,15 +113,15 @@ def _take(
     ids = sorted({key.job_id for key in written})
     batch.keys_back = {job_id: batch.keys_back[job_id] for job_id in ids if job_id in batch.keys_back}
     for key in written.keys() & repeats.keys():
-        batch.discarded += yield from _forget(keeping_steps(store), key, repeats[key], how.from_step if how else None)
-    for key in written if how and how.still_wanted and not lacks(store, KeptSteps) else ():
-        yield from keeping_steps(store).forget_steps(key, [ANSWER], give_back=False)
+        batch.discarded += yield from _forget(store, key, repeats[key], how.from_step if how else None)
+    for key in written if how and how.still_wanted else ():
+        yield from store.forget_steps(key, [ANSWER], give_back=False)
     for job_id in batch.keys_back:
         yield from store.give_key_back(job_id)
     yield from after_redrive(
         store, {row.job_id: row.order_key for row in rows if row.order_key and how and row.key in written}
     )
-    if written and not lacks(store, Needs):
+    if written:
         yield from after_death(store, ids)
         batch.discarded += (yield from (cancel_given_up if how else pass_on_end)(store, ids)) or ()
     if written and how:

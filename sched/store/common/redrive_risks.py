@@ -16,7 +16,6 @@ from rota.sched.model.step_redrives import has_work, repeated, resumed, steps_pa
 from rota.sched.store.common.children import rows_of
 from rota.sched.store.common.dead_children import row_of
 from rota.sched.store.common.needs.graph import above, left_of, unfinished_below
-from rota.sched.store.optional import Children, KeptSteps, lacks
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
@@ -39,7 +38,7 @@ def risky(store: Any, runs: Sequence[DeadRow], how: Redrive) -> Steps[dict[RunKe
         risks[run.key] += [refusal("after_on_dead", handler=on_dead[run.handler])] if run.handler in on_dead else []
         risks[run.key] += [refusal("acted_outside")] if run.acted_outside else []
         risks[run.key] += (yield from _of_changes(store, run, how)) if how.changes_runs else []
-    for call, keys in ({} if lacks(store, Children) else (yield from _calls_around(store, {*risks}))).items():
+    for call, keys in (yield from _calls_around(store, {*risks})).items():
         for key, risk in (yield from _of_call(store, call, keys)):
             risks[key].append(risk)
     texts = {key: [*dict.fromkeys(risk.text for risk in own)] for key, own in risks.items() if own}
@@ -48,7 +47,7 @@ def risky(store: Any, runs: Sequence[DeadRow], how: Redrive) -> Steps[dict[RunKe
 
 def _of_changes(store: Any, run: DeadRow, how: Redrive) -> Steps[list[Refusal]]:
     """What a redrive from a step would forget, and what new arguments would meet."""
-    rows = [] if lacks(store, KeptSteps) else (yield from store.steps_of(run.key))
+    rows = yield from store.steps_of(run.key)
     names = {*repeated(rows, how.from_step)} if how.from_step else set()
     kept = [row for row in rows if row.step_name not in names]
     gone = [row for row in rows if row.step_name in names]

@@ -20,7 +20,6 @@ from rota.sched.store.common.dead_children import callers_above, unfit_for_redri
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.order import is_ahead
 from rota.sched.store.common.redrive_risks import risky
-from rota.sched.store.common.steps import keeping_steps
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -180,7 +179,7 @@ def _steps_to_repeat(store: Any, batch: DeadResult, how: Redrive) -> Steps[dict[
     """The steps that a redrive from a step repeats in each run. Moves the runs without that step to `batch.left`."""
     found, name = {}, str(how.from_step)
     for key in batch.runs:
-        found[key] = repeated((yield from keeping_steps(store).steps_of(key)), name)
+        found[key] = repeated((yield from store.steps_of(key)), name)
     leave(batch, [key for key, names in found.items() if not names], refusal("no_step", step=name))
     return found
 

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rota.sched.model.job import JobRef, NewJob
 from rota.sched.model.steps import Signalled
 from rota.sched.store.common.submit import all_or_none, submit_jobs
-from rota.sched.store.optional import StartSignals, lacks
 from rota.sched.store.transaction import Steps, Transaction, transaction
 
 if TYPE_CHECKING:
@@ -46,11 +45,7 @@ def submit_once(
 ) -> Transaction[list[JobRef]]:
     """Stores all jobs or none, except those that an earlier attempt has stored."""
     submit = all_or_none(submit_jobs(store, jobs, **how))
-    if (
-        receipts is None
-        or lacks(store, StartSignals)
-        or not (ids := [job.id for job in jobs if job.id in receipts.texts])
-    ):
+    if receipts is None or not (ids := [job.id for job in jobs if job.id in receipts.texts]):
         return submit
 
     def steps() -> Steps[list[JobRef]]:
@@ -70,7 +65,7 @@ def submit_once(
 
 def signal_once(store: Any, send: Transaction[Signalled], receipts: Receipts | None) -> Transaction[Signalled]:
     """Sends a signal, unless an earlier attempt has."""
-    if receipts is None or lacks(store, StartSignals):
+    if receipts is None:
         return send
 
     def steps() -> Steps[Signalled]:
@@ -87,5 +82,4 @@ def signal_once(store: Any, send: Transaction[Signalled], receipts: Receipts | N
 @transaction(pinned=True)
 def start_afresh(store: Any, run: RunKey, fence: int) -> Steps[None]:
     """Makes the receipts of a run so far void."""
-    if not lacks(store, StartSignals):
-        yield from store.keep_receipts(run, {SNOOZE: str(fence)}, replace=True)
+    yield from store.keep_receipts(run, {SNOOZE: str(fence)}, replace=True)

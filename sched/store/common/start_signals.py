@@ -16,14 +16,14 @@ import json
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Protocol
 
-from rota.sched.base.errors import Conflict, Refused, UsageError
+from rota.sched.base.errors import Conflict, Refused
 from rota.sched.base.ids import new_job_id
 from rota.sched.base.storable import loads
 from rota.sched.model.job import JobRef, NewJob
 from rota.sched.model.policy import Policy
 from rota.sched.model.request import canonical
 from rota.sched.model.steps import signalled
-from rota.sched.store.optional import StartSignals, lacks
+from rota.sched.store.features import StartSignals
 from rota.sched.store.views import Filter
 from rota.sched.timing.schedule import when_from_json
 
@@ -81,13 +81,6 @@ class Starting(StartSignals, Protocol):
 
     def rewrite(self, job_id: str, at: str | None, args: str, policy: str | None) -> Steps[None]:
         """Changes the arguments and the column `policy` of a locked job, or of its run that is scheduled for `at`."""
-
-
-def keeping_start_signals(store: Any) -> Any:
-    """Returns the store. Raises UsageError if it cannot keep start signals."""
-    if lacks(store, StartSignals):
-        raise UsageError("this store cannot send a signal with a submit: leave out signal, or use a built-in store")
-    return store
 
 
 def receipt(job: NewJob, key: str, request: str = "receipt") -> NewJob:

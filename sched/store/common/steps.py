@@ -16,14 +16,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Protocol
 
 from rota.sched.base.durations import shifted
-from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import id_range
 from rota.sched.base.storable import loads
 from rota.sched.model.steps import CANCELLED, Step, signalled
 from rota.sched.model.waits import deadline_of, wait_end
 from rota.sched.store.common.find_job import Finding, find_job
 from rota.sched.store.common.needs.graph import drop_children
-from rota.sched.store.optional import KeptSteps, lacks
+from rota.sched.store.features import KeptSteps
 from rota.sched.store.transaction import Transaction, transaction
 
 if TYPE_CHECKING:
@@ -84,13 +83,6 @@ class Stepping(Finding, KeptSteps, Protocol):
 
         A start signal is always given back, because its receipt would keep its sender from sending it again.
         """
-
-
-def keeping_steps(store: Any) -> Stepping:
-    """Returns the store. Raises UsageError if it cannot keep steps and signals."""
-    if lacks(store, KeptSteps):
-        raise UsageError("this store cannot keep steps and signals: use a built-in store")
-    return store  # type: ignore[no-any-return]
 
 
 @transaction(reads=True, pinned=True, single=True, again=True)
@@ -178,7 +170,7 @@ def with_signals(
     fence: that of the submitting run, if the transaction has not locked it yet. The lock holds back further signals.
     """
     takers = [n for n, (_, job) in enumerate(jobs) if job.key is not None and job.on_conflict != "refuse"]
-    if not takers or lacks(store, KeptSteps):
+    if not takers:
         return submit
 
     def steps() -> Steps[list[JobRef]]:

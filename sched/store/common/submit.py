@@ -6,11 +6,10 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.errors import Refused
 from rota.sched.base.sizes import LARGE, divided, weight
 from rota.sched.store.common.older_members import FEATURES, refuse_new_features
-from rota.sched.store.common.order import keeping_order, reserve_places
-from rota.sched.store.optional import StartSignals, lacks
+from rota.sched.store.common.order import reserve_places
 from rota.sched.store.transaction import Query, Steps, Transaction
 
 if TYPE_CHECKING:
@@ -39,21 +38,17 @@ def submit_jobs(
         return _with_signals(store, jobs, repeated=repeated, own_transaction=own_transaction)
     how, ordered = {"repeated": repeated, "own_transaction": own_transaction}, _names_in_order(jobs)
     if any(job.needs or job.joins for job in jobs):
-        from rota.sched.store.common.needs.submit import keeping_needs, with_members
+        from rota.sched.store.common.needs.submit import with_members
 
-        submits = [with_members(keeping_needs(store), ordered, **how)]  # it makes its own batches
+        submits = [with_members(store, ordered, **how)]  # it makes its own batches
         everyone: Sequence[NewJob] = [each for job in jobs for each in job.family]
     elif len(jobs) < 2 and not any(job.order_key or any(each.used_by(job) for each in FEATURES) for job in jobs):
         return store.submit(jobs, **how)
     else:
         submits, everyone = [store.submit(batch, **how) for batch in in_batches(ordered) or [jobs]], jobs
     keyed = [job for job in everyone if job.key is not None]
-    if any(job.max_delay for job in keyed) and lacks(store, StartSignals):
-        raise UsageError(
-            "this store cannot give a series of submits a deadline: leave out max_delay, or use a built-in store"
-        )
     at_once = len(submits) == 1 and everyone is jobs and all(job.on_conflict == "refuse" for job in keyed)
-    lines = keeping_order(store) if any(job.order_key for job in everyone) else None
+    lines = store if any(job.order_key for job in everyone) else None
 
     def steps() -> Steps[list[JobRef | Refused]]:
         yield from refuse_new_features(store, everyone)
@@ -80,9 +75,9 @@ def submit_one(store: Store, job: NewJob, /, **how: bool) -> Steps[JobRef | Refu
 
 def _with_signals(store: Store, jobs: Sequence[NewJob], **how: bool) -> Transaction[list[JobRef | Refused]]:
     """Stores jobs one after the other, because each signal has to find the job that has its key by then."""
-    from rota.sched.store.common.start_signals import keeping_start_signals, submit_with_signal
+    from rota.sched.store.common.start_signals import submit_with_signal
 
-    able, everyone = keeping_start_signals(store), [each for job in jobs for each in job.family]
+    able, everyone = store, [each for job in jobs for each in job.family]
     one: Any = partial(submit_one, store, **how)
 
     def steps() -> Steps[list[JobRef | Refused]]:

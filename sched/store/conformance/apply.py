@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 import pytest
 from rota.sched.base.errors import Conflict
@@ -13,7 +13,7 @@ from rota.sched.model.edits import Pause, Update
 from rota.sched.model.job import Call, JobRef
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.request import new_job
-from rota.sched.store.common.apply import Applying, apply_schedules
+from rota.sched.store.common.apply import apply_schedules
 from rota.sched.store.transaction import Transaction
 from rota.sched.timing.schedule import as_given, cron, every
 
@@ -32,7 +32,7 @@ def _declared(when: Schedule, name: str = "bonus", handler: str = "send", n: Any
 
 def _apply(house: House, *jobs: NewJob, prune: bool = False) -> list[str]:
     """Applies the schedules. Checks that the dry run says the same, and that a second apply changes nothing."""
-    store = cast("Applying", house.store)
+    store = house.store
     fresh = [job._replace(id=house.job().id) for job in jobs]
     txn = Transaction("apply", lambda: apply_schedules(store, "pay", fresh, "deploy", prune=prune), pinned=False)
     dry, done, stored = house.run(replace(txn, dry=True)), house.run(txn), house.find("schedule")
@@ -170,7 +170,7 @@ def test_an_apply_that_fails_changes_nothing(house: House) -> None:
     house.submit(house.job(when=every("1h"), name="taken"))
     before = house.find("schedule")
     jobs = [_declared(every("2h")), _declared(every("1h"), "new"), _declared(every("1h"), "taken")]
-    store = cast("Applying", house.store)
+    store = house.store
     for dry in (True, False):
         with pytest.raises(Conflict, match="'taken' comes from a submit"):
             house.run(

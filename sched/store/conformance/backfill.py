@@ -19,8 +19,6 @@ from rota.sched.model.policy import NO_POLICY, Policy, policy
 from rota.sched.model.steps import Wait
 from rota.sched.store.common.backfill import next_batch
 from rota.sched.store.common.steps import decide
-from rota.sched.store.conformance.capabilities import _require
-from rota.sched.store.optional import Backfilling, KeptSteps, lacks
 from rota.sched.timing.schedule import every
 
 if TYPE_CHECKING:
@@ -80,8 +78,6 @@ class _Outage:
 
 @pytest.fixture
 def outage(house: House) -> _Outage:
-    if lacks(house.store, Backfilling):
-        pytest.skip("this store cannot backfill")
     return _Outage(house)
 
 
@@ -266,7 +262,6 @@ def test_a_run_that_has_begun_ends_before_the_next_one_begins(outage: _Outage, w
     outage.backfill()
     (first,) = outage.begin()
     if way == "sleep":
-        _require(outage.house, KeptSteps)
         outage.house.run(decide(outage.store, first.key, first.fence, Wait("rest", 1, [], 60)))
         outage.end(first, "snooze", sleeps='["rest"]', redispatch=True)
     else:

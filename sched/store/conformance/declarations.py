@@ -18,7 +18,6 @@ from rota.sched.model.edits import Pause, Resume
 from rota.sched.model.limits import Breaker, Each, Limit, PauseLimit, SetLimit, UnsetLimit
 from rota.sched.model.names import HandlerRow
 from rota.sched.store.common.limits import renew_gates
-from rota.sched.store.optional import WorkerLimits, lacks
 
 if TYPE_CHECKING:
     from rota.sched.model.attempts import Begun
@@ -34,8 +33,6 @@ class _Deploys:
     """A scheduler, and workers that come and go."""
 
     def __init__(self, house: House) -> None:
-        if lacks(house.store, WorkerLimits):
-            pytest.skip("the store does not know which workers declare a limit")
         self.house, self.store, self.scheduler = house, house.store, house.join()
 
     def start(self, limit: Limit | None, **where: str) -> int:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-import pytest
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
 
@@ -13,17 +12,11 @@ if TYPE_CHECKING:
     from rota.sched.store.conformance.testbed import House
 
 
-def _need_events(house: House) -> None:
-    if not house.has_events:
-        pytest.skip("the store has no events")
-
-
 def _die(house: House, begun: Begun) -> None:
     house.run(house.store.settle([End(begun.key, begun.fence, "dead", "broken pipe" * 1000)]))
 
 
 def test_each_death_is_an_event_until_it_is_published(house: House) -> None:
-    _need_events(house)
     scheduler, worker, dispatch, begun = house.started()
     _die(house, begun)
     _die(house, begun)  # refused: the run has ended
@@ -49,7 +42,6 @@ def test_each_death_is_an_event_until_it_is_published(house: House) -> None:
 
 
 def test_one_scheduler_publishes_all_events(house: House) -> None:
-    _need_events(house)
     first, worker, _, begun = house.started()
     second = house.join()
     _die(house, begun)
@@ -60,7 +52,6 @@ def test_one_scheduler_publishes_all_events(house: House) -> None:
 
 
 def test_a_scheduler_without_a_broker_leaves_events_to_the_others(house: House) -> None:
-    _need_events(house)
     first, _, _, begun = house.started()
     second = house.join()
     _die(house, begun)

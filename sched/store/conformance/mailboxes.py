@@ -7,8 +7,6 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from rota.sched.base.errors import UsageError
 from rota.sched.model.attempts import End
-from rota.sched.store.conformance.capabilities import _require
-from rota.sched.store.optional import Mailboxes
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
@@ -23,7 +21,6 @@ class _Mail:
     """Runs each call of the store as a transaction."""
 
     def __init__(self, house: House) -> None:
-        _require(house, Mailboxes)
         self._house = house
 
     def __getattr__(self, name: str) -> Callable[..., Any]:

@@ -11,7 +11,6 @@ from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import Policy
 from rota.sched.model.states import LOSSES_LIMIT
-from rota.sched.store.optional import OnDead, lacks
 
 if TYPE_CHECKING:
     from rota.sched.model.attempts import Begun, EndKind
@@ -21,8 +20,6 @@ if TYPE_CHECKING:
 
 def _declare(house: House, *, name: str = "send", app: str = "shop", queue: str = "mail", **on_dead: str) -> int:
     """Lets a new worker declare a handler. The keywords `own` and `whole` name the `on_dead` of the handler and of its app."""
-    if lacks(house.store, OnDead):
-        pytest.skip("the store has no on_dead")
     to = {
         "app" if whose == "whole" else whose: {"handler": handler, "queue": queue, "parameter": "dead"}
         for whose, handler in on_dead.items()

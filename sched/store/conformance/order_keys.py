@@ -10,10 +10,8 @@ from rota.sched.base.errors import Conflict
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.policy import Policy
-from rota.sched.store.common.order import keeping_order, place_in_line
+from rota.sched.store.common.order import place_in_line
 from rota.sched.store.common.submit import submit_jobs
-from rota.sched.store.conformance.capabilities import _require
-from rota.sched.store.optional import OrderKeys
 from rota.sched.store.transaction import Transaction
 from rota.sched.timing.schedule import Once
 
@@ -28,8 +26,7 @@ class _Line:
     """A scheduler, a worker and numbered jobs. A test begins what is due, and then chooses how each attempt ends."""
 
     def __init__(self, house: House) -> None:
-        _require(house, OrderKeys)
-        self.house, self.store = house, keeping_order(house.store)
+        self.house, self.store = house, house.store
         self.scheduler, self.worker = house.join(), house.join("worker")
         self.ids: dict[int, str] = {}
         self.running: dict[int, Begun] = {}

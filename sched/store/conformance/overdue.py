@@ -67,9 +67,8 @@ def test_a_schedule_without_a_success_is_overdue_until_a_run_succeeds(house: Hou
     assert line.startswith("schedule nightly is overdue: no run has succeeded since ")
     assert line.endswith(" UTC, but one is expected every 26h")
     assert (watch.listed(), watch.check()) == (["nightly"], []), "it becomes overdue once"
-    if house.has_events:
-        ((name, reason),) = watch.events()
-        assert (name, line) == ("nightly", f"schedule nightly is overdue: {reason}")
+    ((name, reason),) = watch.events()
+    assert (name, line) == ("nightly", f"schedule nightly is overdue: {reason}")
     overdue = house.future(watch.job.id)["overdue"]
     (row,) = house.run(house.store.status()).overdue
     assert row == {"job_id": watch.job.id, "name": "nightly", "paused": False, **overdue}

@@ -289,8 +289,6 @@ def test_the_pages_of_a_list_have_each_row_once(house: House, kind: RowKind) -> 
 
 
 def test_causes_and_discards_select_by_job_and_by_argument(house: House) -> None:
-    if not {"job", "arg"} <= house.store.dead_filters:
-        pytest.skip("clients refuse these filters for this store")
     scheduler, worker = house.join(), house.join("worker")
     jobs = [house.job(args=json.dumps({"n": n}), key=f"key-{n}") for n in (7, 77, 8, None)]
     house.submit(*jobs)

@@ -8,7 +8,6 @@ import pytest
 from rota.sched.model.attempts import End
 from rota.sched.model.limits import Limit
 from rota.sched.store.conformance.limits import _ERROR, _Gate
-from rota.sched.store.optional import EarlyRetries, lacks
 
 if TYPE_CHECKING:
     from rota.sched.model.attempts import Begun, EndKind
@@ -17,8 +16,6 @@ if TYPE_CHECKING:
 
 def _wait_an_hour(house: House, begun: Begun, kind: EndKind = "retry") -> dict[str, str | None]:
     """Ends an attempt. Returns the request that starts the next one now."""
-    if lacks(house.store, EarlyRetries):
-        pytest.skip("the store cannot start a retry early")
     end = End(begun.key, begun.fence, kind, error=_ERROR if kind == "retry" else None, seconds=3600)
     assert house.run(house.store.settle([end])) == {}
     return {run["scheduled_for"]: run["begun_at"] for run in house.shown(begun.key.job_id).runs}

@@ -18,8 +18,6 @@ from rota.sched.model.policy import policy
 from rota.sched.model.steps import NewSignal, Step, Wait, call_name
 from rota.sched.store.common import steps as _common
 from rota.sched.store.common.submit import all_or_none, submit_jobs
-from rota.sched.store.conformance.capabilities import _require
-from rota.sched.store.optional import FormerKeys, KeptSteps, OrderKeys
 from rota.sched.timing.schedule import every
 
 if TYPE_CHECKING:
@@ -36,8 +34,7 @@ class _Flow:
     run: Begun
 
     def __init__(self, house: House, *, begin: bool = True, **fields: Any) -> None:
-        _require(house, KeptSteps)
-        self.house, self.store = house, _common.keeping_steps(house.store)
+        self.house, self.store = house, house.store
         self.scheduler, self.worker = house.join(), house.join("worker")
         house.run(submit_jobs(house.store, [job := house.job(**fields)]))
         self.id = job.id
@@ -282,8 +279,6 @@ def test_a_cancelled_wait_gives_its_signal_back(house: House) -> None:
 
 @pytest.mark.parametrize("state", ["ended", "running"])
 def test_a_successor_gets_the_unread_signals_and_knows_the_keys_of_the_others(house: House, state: str) -> None:
-    if state == "running":
-        _require(house, FormerKeys)
     flow = _Flow(house, key="chat")
     flow.signal("go", 1, key="taken")
     assert flow.wait("wait", "go") == ("go", 1)
@@ -369,8 +364,6 @@ def test_a_redrive_from_a_step_forgets_the_signals_that_the_repeated_waits_have_
 @pytest.mark.parametrize("order_key", [None, "account"])
 @pytest.mark.parametrize("done", ["nothing", "failed call", "step", "sleep"])
 def test_a_redriven_run_expires_only_if_it_has_not_got_anywhere(house: House, done: str, order_key: str | None) -> None:
-    if order_key:
-        _require(house, OrderKeys)
     flow = _Flow(house, policy=policy(expires=60), order_key=order_key)
     if done == "failed call":
         flow.keep(_call("a", error="no", attempts=1))

@@ -16,7 +16,6 @@ from rota.sched.base.ids import PARTITIONS, RunKey, new_job_id
 from rota.sched.model.attempts import End
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import NewJob
-from rota.sched.store.optional import Events, lacks
 from rota.sched.store.values import NewMember
 from rota.sched.store.views import Filter, JobView
 from rota.sched.timing.schedule import Once
@@ -45,12 +44,7 @@ PARTS = list(range(PARTITIONS))
 
 
 class Testbed(Protocol):
-    """An empty, migrated store, with control over its time.
-
-    A testbed may also have the attribute `leaves_out`: the classes of `rota.sched.store.optional` that its store lacks
-    on purpose. If the store lacks `OrderKeys`, `KeptSteps` or `Mailboxes` and the attribute does not list it, a test
-    fails. Without the attribute, that test only warns.
-    """
+    """An empty, migrated store, with control over its time."""
 
     __test__: bool = False  # pytest: not a test
 
@@ -161,10 +155,6 @@ class House:
         """Sends a heartbeat of this scheduler, and runs a sweep."""
         self.run(self.store.beat(scheduler, {}))
         return self.sweep()
-
-    @property
-    def has_events(self) -> bool:
-        return not lacks(self.store, Events)
 
     def keep_house(self, keep: float | None = 14 * 86_400.0, *empty: str) -> list[str]:
         """Runs a round of maintenance. `empty` lists queues that the broker can delete."""

@@ -217,7 +217,7 @@ class PostgresStore(Base):
     free_jobs = staticmethod(admission.free_jobs)
 
     begin = staticmethod(begin_and_end.begin)
-    holds_suspects = True
+    bounds_lock_waits = True
     settle = begin_and_end.settle
     holds = staticmethod(begin_and_end.holds)
     compare = staticmethod(begin_and_end.compare)

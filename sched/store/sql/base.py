@@ -5,18 +5,19 @@ from __future__ import annotations
 from abc import abstractmethod
 from datetime import UTC, datetime
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Superseded
 from rota.sched.model.run import Run
-from rota.sched.store.base import FullStore
+from rota.sched.store.base import BaseStore
 from rota.sched.store.common.limits.find_turns import Bookmarks
+from rota.sched.store.features import Watcher
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import Delete, locking, portions
 from rota.sched.store.sql.large_args import brief
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Query, Steps, Transaction, transaction
 from rota.sched.store.values import Event
 
 if TYPE_CHECKING:
@@ -24,6 +25,9 @@ if TYPE_CHECKING:
 
     from rota.sched.base.ids import RunKey
     from rota.sched.store.protocol import AsyncLink
+    from rota.sched.store.views import Check
+
+T = TypeVar("T")
 
 CLOCKS = {
     "mysql": "select utc_timestamp(6)",
@@ -58,7 +62,7 @@ _INSERT = sa.insert(t.run)
 _ADD_EVENTS = sa.insert(t.event)
 
 
-class Base(FullStore):
+class Base(BaseStore):
     """The base class of `SqlStore`, with the attributes and methods that the functions in these modules use."""
 
     dialect: str
@@ -79,6 +83,30 @@ class Base(FullStore):
     def bookmarks(self) -> Bookmarks:
         """The state that this process's scheduler keeps between its searches for runs whose limits have room."""
         return Bookmarks()
+
+    @staticmethod
+    def end_watcher() -> Watcher:
+        return Watcher()
+
+    @staticmethod
+    def without_lock_waits(txn: Transaction[T]) -> Transaction[T]:
+        return txn
+
+    @staticmethod
+    def side_effects() -> list[Check]:
+        return []
+
+    @staticmethod
+    def keys_of(ids: Sequence[str]) -> Steps[dict[str, str]]:  # noqa: ARG004 - keys are stored as hashes
+        yield from ()
+        return {}
+
+    @transaction(reads=True)
+    def used_keys(self, keys: Sequence[str]) -> Steps[list[str]]:
+        found = []
+        for key in keys:
+            found += [key] if (yield from self.jobs_with_key(key)) else []
+        return found
 
     def now(self) -> Steps[str]:
         """The store's time."""

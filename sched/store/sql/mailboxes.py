@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from rota.sched.base.ids import RunKey
-    from rota.sched.store.optional import Binding
+    from rota.sched.store.features import Binding
     from rota.sched.store.sql.base import Base
 
 _m, _b, _l, _s = t.mailbox_lease.c, t.mailbox_binding.c, t.mailbox_letter.c, t.run_start.c

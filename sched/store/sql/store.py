@@ -195,7 +195,6 @@ class SqlStore(Base):
     outdated = limits.outdated
 
     begin = begin_and_end.begin
-    holds_suspects = True
     latest_starts = begin_and_end.latest_starts
     settle = begin_and_end.settle
     compare = begin_and_end.compare

@@ -6,17 +6,14 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from rota import App, Client, Limit, cron, every, testing
+from rota import App, Client, Limit, every
 from rota.cli.main import app as command
 from rota.sched.base.errors import Unreachable
 from rota.sched.client.apply import applying
 from rota.sched.model.edits import Pause, Resume
 from rota.sched.model.limits import PauseLimit, SetLimit, UnsetLimit
 from rota.sched.store.conformance.limits import _Gate
-from rota.sched.store.optional import Declarations, HeldChanges
 from typer.testing import CliRunner
-
-from tests.store.conformance.test_optional_capabilities import without
 
 
 def payroll(when):
@@ -114,15 +111,3 @@ def test_an_apply_whose_answer_is_lost_reports_what_it_has_done(house):
     with pytest.raises(StopIteration) as end:
         plan.send(house.run(next(plan)))
     assert ([each.what for each in end.value.value], house.stored()) == (["added"], 1)
-
-
-def test_a_store_without_memory_still_applies(monkeypatch):
-    monkeypatch.setattr(testing, "SandboxStore", without(Declarations, HeldChanges, base=testing.SandboxStore))
-    with testing.Sandbox(payroll(every("1h"))) as box:
-        for when, what in (
-            (every("1h"), "added"),
-            (every("2h", max_runs=2), "changed"),
-            (cron("0 9 * * *", end="2020-01-01T00:00:00Z"), "ended"),
-        ):
-            assert [each.what for each in box.client.apply(payroll(when))] == [what]
-        assert list(box.client.jobs()) == []

@@ -143,14 +143,6 @@ def test_members_that_cannot_be_added_fail_the_attempt(more, needed, message):
             sandbox.client.wait(job)
 
 
-def test_a_store_without_the_capability_refuses_needs(monkeypatch):
-    with Sandbox(app) as sandbox:
-        monkeypatch.setattr(sandbox.client.store, "keeps_needs", False)
-        with pytest.raises(UsageError, match="cannot keep a job waiting"):
-            sandbox.client.submit(total.call(), needs=[part.call()])
-        monkeypatch.undo()
-
-
 class Counting:
     """A link that notes the names of its transactions."""
 

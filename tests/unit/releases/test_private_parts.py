@@ -1,11 +1,9 @@
-"""The table of other libraries' private parts is complete and true, and a process that lacks one refuses to start."""
+"""The table of other libraries' private parts is complete and true."""
 
 from __future__ import annotations
 
 import ast
 import re
-import subprocess
-import sys
 from functools import cache
 from importlib import import_module
 from importlib.metadata import version
@@ -13,17 +11,9 @@ from pathlib import Path
 from types import ModuleType
 
 import pytest
-from rota import App, BrokerClient, Client, UsageError
-from rota.sched.base import private_parts
-from rota.sched.base.private_parts import PARTS, Part, changed, check, has
-from rota.sched.member.settings import Settings
-from rota.sched.scheduler.service import Scheduler
-from rota.testing import Sandbox
-from rota.workers.service import Worker
+from private_parts import PARTS, Part, changed, has
 
 ROOT = Path(__file__).parents[3]
-SETTINGS = Settings(store="postgresql:///nowhere", broker="amqp://127.0.0.1/")
-"""No test connects."""
 LISTED = {name for part in PARTS for name in re.findall(r"\w+", re.sub(r"\(.*?\)", "", part.names))}
 DOCUMENTED = {"_asdict", "_replace", "_fields", "_make", "_field_defaults", "_exit", "_mapping"}
 """Public in spite of the underscore: of named tuples, `os` and SQLAlchemy's rows."""
@@ -92,12 +82,6 @@ PUBLIC_MODULES = [
 """The modules below the top of a library that its documentation describes."""
 
 
-def app():
-    made = App("parts")
-    made.handler(name="nothing")(lambda: None)
-    return made
-
-
 @cache
 def sources():
     files = [file for folder in ("sched", "workers", "cli") for file in (ROOT / folder).rglob("*.py")]
@@ -162,7 +146,7 @@ def inherited(node, foreign):
 def test_the_table_has_every_private_part_that_the_source_uses():
     known = LISTED | DOCUMENTED | OWN | {part.module for part in PARTS}
     found = {(file, name) for file, source in sources().items() for name in private_uses(source) if name not in known}
-    assert not found, "use a public way, or add each to PARTS in sched/base/private_parts.py, or to a list of this file"
+    assert not found, "use a public way, or add each to PARTS in tools/private_parts.py, or to a list of this file"
 
 
 def test_the_search_finds_each_kind_of_use():
@@ -178,7 +162,7 @@ class Own(threading.Thread):
 
 
 def test_the_source_uses_every_part_of_the_table():
-    text = "".join(source for file, source in sources().items() if not file.endswith("private_parts.py"))
+    text = "".join(sources().values())
     assert not {name for name in LISTED if name not in text}
 
 
@@ -190,76 +174,6 @@ def test_the_library_has_the_part(part):
     assert changed(part) == []
 
 
-@pytest.fixture
-def library(tmp_path, monkeypatch):
-    """Installs version 7.1 of a library, and returns a function that checks for one part of it."""
-    (tmp_path / "gadget").mkdir()
-    (tmp_path / "gadget/__init__.py").touch()
-    (tmp_path / "gadget/box.py").write_text(
-        "class Box:\n    def __init__(self): self._lid = self.__key = 1\n    def _open(self, how, *, fast=False): ..."
-    )
-    (tmp_path / "gadget-7.1.dist-info").mkdir()
-    (tmp_path / "gadget-7.1.dist-info/METADATA").write_text("Name: gadget\nVersion: 7.1\n")
-    monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setattr(private_parts, "_passed", set())
-
-    def needs(names, when=(), place="gadget.box:Box"):
-        monkeypatch.setattr(private_parts, "PARTS", (Part(place, names, when, "Because."),))
-        check()
-
-    yield needs
-    for name in ("gadget", "gadget.box"):
-        sys.modules.pop(name, None)
-
-
-def test_the_check_imports_no_library(library):
-    library("_lid _Box__key cover|_lid _open(self,how,fast=) _open.how")
-    library("_gone", when=("gadget",))
-    library("_gone", when=("sys:gone",))
-    library("_gone", when=None)
-    library("_gone", place="not_installed.box")
-    assert "gadget" not in sys.modules
-
-
-@pytest.mark.parametrize("names", ["_gone", "_li", "_open(self)", "_open(self,how,slow=)", "_open.why"])
-def test_the_error_names_the_library_its_version_the_part_and_the_remedy(library, names):
-    import_module("gadget.box")
-    with pytest.raises(UsageError, match=rf"gadget 7\.1, where gadget\.box\.Box has no {re.escape(names)}: go back"):
-        library(f"_lid _Box__key {names}")
-
-
-@pytest.mark.parametrize("place", ["gadget.box:Box", "gadget.box:Gone", "gadget.gone:Box"])
-def test_the_check_finds_a_loss_in_a_library_that_is_imported_later(library, place):
-    with pytest.raises(UsageError, match="has no _gone"):
-        library("_gone", place=place)
-
-
-@pytest.mark.parametrize(
-    ("place", "name", "start"),
-    [
-        ("psycopg.generators", "send", lambda: Client.open("postgresql:///nowhere")),
-        ("pymysql.connections:Connection", "_read_ok_packet", lambda: Client.open("mysql://a@127.0.0.1/nowhere")),
-        ("sqlalchemy:Connection", "_commit_impl", lambda: Sandbox(app()).close()),
-        ("pika.connection:Connection", "_terminate_stream", lambda: Scheduler(SETTINGS)),
-        ("asyncio:Handle", "_run", lambda: Worker(SETTINGS, app())),
-        ("aio_pika.connection", "make_url", lambda: BrokerClient.open(SETTINGS.broker)),
-    ],
-    ids=["postgres", "mysql", "sandbox", "scheduler", "worker", "amqp"],
-)
-def test_a_start_without_a_part_is_refused(monkeypatch, place, name, start):
-    module, _, kind = place.partition(":")
-    monkeypatch.delattr(getattr(import_module(module), kind) if kind else import_module(module), name)
-    monkeypatch.setattr(private_parts, "_passed", set())
-    with pytest.raises(UsageError, match=f"has no {name}"):
-        start()
-
-
-def test_the_check_of_a_worker_imports_nothing():
-    program = """
-import sys, rota.workers.service, rota.sched.store.postgres.store
-from rota.sched.base.private_parts import check
-before = set(sys.modules)
-check()
-print(sorted(name for name in set(sys.modules) - before if name.partition(".")[0] not in sys.stdlib_module_names))
-"""
-    assert subprocess.run([sys.executable, "-P", "-c", program], capture_output=True, check=True).stdout == b"[]\n"
+@pytest.mark.parametrize("names", ["_gone", "_boot", "join(self,how,more)", "join(self,slow=)", "join.why"])
+def test_a_changed_part_is_found(names):
+    assert changed(Part("threading:Thread", f"_target join(self,timeout=) {names}", "Because.")) == [names]

@@ -151,12 +151,6 @@ def test_a_button_of_the_console_keeps_the_filters_of_its_screen(box):
     assert numbers(box.client.dead()) == [0, 1, 3, 4]
 
 
-def test_a_store_that_does_not_know_a_filter_discards_nothing(box, monkeypatch):
-    monkeypatch.setattr(box.client.store, "dead_filters", {"queue"})
-    with pytest.raises(UsageError, match="cannot select dead runs by arg"):
-        box.client.discard(queue="shop", arg={"n": 1})
-
-
 def test_a_store_that_searches_only_ended_runs_by_error_cancels_no_others(box, monkeypatch):
     find = box.client.store.find
     monkeypatch.setattr(box.client.store, "find", lambda kind, which: find(kind, replace(which, error=None)))

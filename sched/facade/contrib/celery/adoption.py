@@ -13,7 +13,6 @@ from celery.utils.time import rate
 from rota.contrib.celery import beat, commits, delivery, ends, messages, refusals, running
 from rota.contrib.celery.routes import is_broadcast, routes_of
 from rota.sched.apps.app import App
-from rota.sched.base import private_parts
 from rota.sched.base.errors import UsageError
 from rota.sched.client import default
 from rota.sched.handlers.callables import note_app_module, signature_of
@@ -43,7 +42,6 @@ _REPORTS = Retry(attempts=20, cap="10m")
 @cache
 def app_of(celery: Any) -> App:
     """Returns the Rota app for a Celery app, with a handler for each task that is registered at the first call."""
-    private_parts.check()
     app = App(app_name(celery))
     if config := sys.modules.get("rota.contrib.django.config"):  # so `rota dev` does not open a store of its own
         app.store = lambda: config.store_url(config.store_alias())

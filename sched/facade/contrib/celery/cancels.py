@@ -14,7 +14,6 @@ from rota.sched.model.edits import Cancel, Pause
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.waits import waits_for
 from rota.sched.store.common.needs.submit import share_waiters
-from rota.sched.store.optional import Needs, lacks
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -121,7 +120,7 @@ def pass_on_changes(job_id: str, own: Sequence[sending.Sent]) -> None:
     """
     client = default.clients_of(None).blocking
     store, run = client.store, sending.joined().run
-    if (others := _jobs_of(own) - {job_id}) and not lacks(store, Needs):
+    if others := _jobs_of(own) - {job_id}:
         run(share_waiters(store, job_id, others))
     runs = run(store.show(job_id)).runs
     if any(each["cancel_reason"] for each in runs):

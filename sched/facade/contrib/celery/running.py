@@ -30,7 +30,6 @@ from rota.sched.base.storable import clean
 from rota.sched.base.stored_words import DISCARDED, EXPECTED
 from rota.sched.client import default
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze
-from rota.sched.store.optional import SqlConnections, lacks
 from rota.workers.running.adapters import AdaptedRun
 
 if TYPE_CHECKING:
@@ -151,7 +150,7 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
     if isinstance(error, Retry) and again is None:
         _continue_as_others(sender, adapted)
     else:
-        _send_rest(sender, adapted, [each for each in sender.own if each is not again], continues=False)
+        _send_rest(sender, [each for each in sender.own if each is not again], continues=False)
     if again is not None:
         raise retry_as_attempt(task, again) from getattr(error, "exc", None)
     if error is not None and not isinstance(error, Ignore | Retry):
@@ -174,24 +173,23 @@ def _continue_as_others(sender: Sender, adapted: AdaptedRun) -> None:
     if continues and (why := sending.despite_outage(partial(cancels.cancel_reason, sender.ctx.job_id))):
         adapted.close(commits.IN_HOOK)
         sender.later = [sent for sent in sender.later if not sender.is_continued_by(sent)]
-        _send_rest(sender, adapted, [], continues=False)
+        _send_rest(sender, [], continues=False)
         raise Cancel(why)
-    _send_rest(sender, adapted, sender.own, continues=True)
+    _send_rest(sender, sender.own, continues=True)
 
 
 def _has_committed(sender: Sender) -> bool:
     return bool(commits.committed(sender.attempt.checkpoint))
 
 
-def _send_rest(sender: Sender, adapted: AdaptedRun, own: Sequence[Sent], *, continues: bool) -> None:
+def _send_rest(sender: Sender, own: Sequence[Sent], *, continues: bool) -> None:
     """Stores the deferred messages of a task that has ended. If it `continues` as other jobs, its run will count as succeeded."""
     job_id, own = sender.ctx.job_id, [*filter(sender.is_continued_by, sender.later), *own]
     rest = [*(sent for sent in sender.later if not sender.is_continued_by(sent)), *own]
     sender.later, sender.own = [], []
     pass_on = partial(cancels.pass_on_changes, job_id, own) if own else lambda: None
-    can_commit = own and continues and not lacks(adapted.pools.store, SqlConnections)
     # A pause or cancel has to reach the new jobs before they can start.
-    if sender.uncommitted or (can_commit and sending.despite_outage(partial(cancels.is_stopped, job_id))):
+    if sender.uncommitted or (own and continues and sending.despite_outage(partial(cancels.is_stopped, job_id))):
         commits.commit(sender, rest, then=pass_on)
     elif rest:
         sending.submit(rest, repeated=sender.repeats)

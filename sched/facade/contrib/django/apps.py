@@ -9,7 +9,7 @@ from django.db.backends.signals import connection_created
 from django.db.models.signals import post_migrate, pre_migrate
 from rota.contrib.django import clients, config, handler_transaction, submitting, tables
 from rota.contrib.django.checks import check_backends, check_databases, check_settings
-from rota.sched.base import private_parts, sizes
+from rota.sched.base import sizes
 from rota.sched.client import default
 
 
@@ -22,7 +22,6 @@ class RotaConfig(AppConfig):  # type: ignore[misc]  # Django has no types
 
         Opens no connection, and imports no handlers.
         """
-        private_parts.check()
         config.remember_databases()
         sizes.SOURCES.insert(0, lambda: config.values().get("MAX_ARGS"))
         checks.register(check_settings)

@@ -25,7 +25,6 @@ from rota.sched.model.sql_text import SqlText
 from rota.sched.store import user_writes
 from rota.sched.store.common.connection_limit import refusal_in, refused
 from rota.sched.store.common.forbid_commit import causes, forbidden
-from rota.sched.store.optional import Throwaway, lacks
 from rota.sched.store.postgres.connections.find_commit import ending
 from rota.workers.commits.transaction import HandlerTransaction
 from rota.workers.running.adapters import AdaptedRun
@@ -136,7 +135,7 @@ def open_transaction(ctx: Context) -> Block | None:
 
 def in_sandbox(ctx: Context) -> bool:
     """Whether a sandbox runs the handler. Its store is a temporary file, and never a database of Django."""
-    return not lacks(AdaptedRun(ctx).pools.store, Throwaway)
+    return AdaptedRun(ctx).pools.store.throwaway
 
 
 def execute(database: Any, writes: Iterable[Write]) -> None:

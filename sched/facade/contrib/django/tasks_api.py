@@ -11,7 +11,6 @@ from importlib.util import find_spec
 from typing import Any
 
 from django.conf import settings
-from rota.sched.base import private_parts
 
 _BACKPORT = find_spec("django.tasks") is None
 _PACKAGE = "django_tasks" if _BACKPORT else "django.tasks"
@@ -33,7 +32,6 @@ def _error(name: str) -> Any:
     return type(name, kinds, {"__module__": __name__}) if len(kinds) > 1 else kinds[0]
 
 
-private_parts.check(_PACKAGE)
 backends: Any = import_module(_PACKAGE).task_backends
 base: Any = import_module(f"{_PACKAGE}.base")
 exceptions: Any = import_module(f"{_PACKAGE}.exceptions")

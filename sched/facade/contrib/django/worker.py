@@ -22,7 +22,6 @@ from django.db import connections
 from django.urls import set_script_prefix
 from rota.contrib.django import project
 from rota.contrib.django.handler_transaction import Atomic
-from rota.sched.base import private_parts
 from rota.sched.handlers.hooks import Hook
 
 if TYPE_CHECKING:
@@ -65,7 +64,6 @@ def prepare_connections() -> None:
     for alias, database in connections.settings.items():
         if pool := database["OPTIONS"].get("pool"):
             wrapper: Any = connections[alias]
-            private_parts.check("psycopg_pool")
             wrapper.close_pool()
             options = pool if isinstance(pool, dict) else {}
             database["OPTIONS"]["pool"] = {**options, "reset": partial(_reset_pooled, wrapper, options.get("reset"))}

@@ -18,7 +18,6 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits.held import pause_runs, take_back
 from rota.sched.store.common.limits.pauses import pause_limit
 from rota.sched.store.common.needs.graph import Edges, cancel_children, pass_on_end
-from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -68,7 +67,7 @@ def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> S
         return replace(done, runs=1)
     if not done.nothing:
         done = replace(done, children=(yield from cancel_children(store, [job_id], running=change.running)))
-    if (done.job or done.runs) and not lacks(store, Needs):
+    if done.job or done.runs:
         yield from pass_on_end(cast("Edges", store), [job_id])
     return done
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from rota.sched.store.common.find_job import Finding
 from rota.sched.store.common.limits.held import Holding
-from rota.sched.store.optional import Declarations, MemberFigures, Needs
+from rota.sched.store.features import Declarations, MemberFigures
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -54,7 +54,7 @@ class StoredJob(NamedTuple):
     ahead: list[datetime] | None = None
 
 
-class Changing(Finding, Holding, Declarations, Needs, MemberFigures, Protocol):
+class Changing(Finding, Holding, Declarations, MemberFigures, Protocol):
     """The statements that a store provides for `carry_out`."""
 
     def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:

@@ -13,27 +13,25 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 from rota.sched.base.errors import NotFound
-from rota.sched.model.limits import EnforceLimits, announced, changed
+from rota.sched.model.limits import EnforceLimits, changed
 from rota.sched.store.common.limits.admission import COUNTED, Admitting, add_waits, limits_in_use, next_turns
 from rota.sched.store.common.limits.renew_gates import next_portion, store_limits
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rota.sched.model.limits import LimitChange
-    from rota.sched.model.names import HandlerRow
+    from rota.sched.model.limits import PauseLimit, SetLimit, UnsetLimit
     from rota.sched.store.transaction import Steps
     from rota.sched.store.views import Row
 
-__all__ = ["COUNTED", "Limiting", "add_waits", "announce_limits", "change_limits", "limits_in_use", "next_turns"]
-"""Third-party stores import all of these names from here."""
+__all__ = ["COUNTED", "Limiting", "add_waits", "change_limits", "limits_in_use", "next_turns"]
 
 
 class Limiting(Admitting, Protocol):
     """The statements that a store provides for limits."""
 
 
-def change_limits(store: Limiting, change: LimitChange | None) -> Steps[list[Row]]:
+def change_limits(
+    store: Limiting, change: SetLimit | UnsetLimit | PauseLimit | EnforceLimits | None
+) -> Steps[list[Row]]:
     """Carries out a change. Without one, returns all limits, with the numbers of their active and waiting runs."""
     if change is None:
         return (yield from limits_in_use(store))
@@ -51,14 +49,3 @@ def change_limits(store: Limiting, change: LimitChange | None) -> Steps[list[Row
         if new != old:
             yield from store_limits(store, {change.name: old} if old else {}, {change.name: new})
     return []
-
-
-def announce_limits(store: Limiting, handlers: Iterable[HandlerRow]) -> Steps[None]:
-    """Stores the limits that a worker's code declares for these handlers.
-
-    This is for a store that does not track which worker declares which limit. Other stores use `declarations.py`.
-    """
-    options = {handler.name: handler.options for handler in handlers}
-    if announced((yield from store.known_limits()), options):
-        yield from store.lock_turns()
-        yield from store.write_limits(announced((yield from store.known_limits()), options))

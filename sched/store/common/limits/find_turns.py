@@ -29,7 +29,7 @@ from rota.sched.model.limits.groups import TENANT, HeldGroup, Slot, gates_in, pl
 from rota.sched.store.common.limits.admission import limits_of, may_start
 from rota.sched.store.common.limits.pauses import Pausing
 from rota.sched.store.common.limits.shared_queues import SharedQueues
-from rota.sched.store.optional import MemberFigures
+from rota.sched.store.features import MemberFigures
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence

@@ -24,7 +24,7 @@ from rota.sched.model.edits import Pause, PauseResult
 from rota.sched.model.limits import held
 from rota.sched.model.limits.gates import JOB
 from rota.sched.model.policy import stored_field
-from rota.sched.store.optional import HeldChanges
+from rota.sched.store.features import HeldChanges
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:

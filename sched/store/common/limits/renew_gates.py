@@ -37,7 +37,7 @@ class Progress(NamedTuple):
 
 
 class ChangingLimits(Protocol):
-    """The statements with which a store changes limits. `BaseStore` has defaults for all but the first four."""
+    """The statements with which a store changes limits."""
 
     def clock(self) -> Steps[datetime]:
         """The store's time."""

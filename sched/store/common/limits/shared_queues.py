@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from rota.sched.model.limits import StoredLimit
     from rota.sched.model.limits.groups import Slot
-    from rota.sched.store.optional import MemberFigures
+    from rota.sched.store.features import MemberFigures
     from rota.sched.store.transaction import Steps
 
 FRESH = timedelta(seconds=1)

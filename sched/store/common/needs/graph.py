@@ -11,7 +11,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.model.dead import PORTION, DeadFilter
 from rota.sched.model.edits import Cancel
 from rota.sched.model.needs import ADDED, OPEN, OpenEdge
-from rota.sched.store.optional import Children, lacks
+from rota.sched.store.features import Children
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -171,7 +171,7 @@ def cancel_children(store: Any, parents: Collection[str], *, running: bool = Fal
 
     Call it in the transaction of the cancel, after the cancel. Dead children stay dead.
     """
-    calls = (yield from store.calls_of(sorted(parents))) if parents and not lacks(store, Children) else []
+    calls = (yield from store.calls_of(sorted(parents))) if parents else []
     busy, cancelled = (yield from store.still_open([call.id for call in calls])) if calls else (), []
     for call in (call for call in calls if call.open or call.id in busy):
         if (yield from _is_cancelled(store, call.run)):

@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Protocol
 
-from rota.sched.base.errors import NotFound, Refused, UsageError
+from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import id_range
 from rota.sched.base.sizes import divided, weight
 from rota.sched.model.access import Sender
@@ -24,7 +24,7 @@ from rota.sched.model.needs import ADDED, UNKNOWN, Edge, refuse_cycles
 from rota.sched.store.common.find_job import Finding, find_job
 from rota.sched.store.common.needs.graph import Edges, abandoned, above, reached
 from rota.sched.store.common.order import refuse_later_members
-from rota.sched.store.optional import FormerKeys, Needs, lacks
+from rota.sched.store.features import FormerKeys
 from rota.sched.store.transaction import Transaction, transaction
 
 if TYPE_CHECKING:
@@ -89,13 +89,6 @@ def share_waiters(store: Any, job_id: str, others: Collection[str]) -> Steps[Non
     edges = [edge._replace(place=ADDED, member=other, own=False, leaf=False) for edge, other in pairs]
     if new := [edge for edge in edges if (edge.waiter, edge.member) not in known]:
         yield from store.add_edges(new)
-
-
-def keeping_needs(store: Any) -> Any:
-    """Returns the store. Raises UsageError if it cannot keep jobs waiting for others."""
-    if lacks(store, Needs):
-        raise UsageError("this store cannot keep a job waiting for others: leave out needs, or use a built-in store")
-    return store
 
 
 @dataclass

@@ -24,7 +24,7 @@ import psycopg
 from psycopg import sql
 from rota.sched import watchdog
 from rota.sched.base.errors import RotaError
-from rota.sched.store.optional import Watcher
+from rota.sched.store.features import Watcher
 from rota.sched.store.protocol import PATIENCE
 
 if TYPE_CHECKING:

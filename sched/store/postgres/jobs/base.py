@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import abstractmethod
 from typing import TYPE_CHECKING
 
-from rota.sched.store.base import FullStore
+from rota.sched.store.base import BaseStore
 
 if TYPE_CHECKING:
     from rota.sched.store.postgres.connections.link import AsyncLink
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from rota.sched.store.postgres.jobs.pacing import SchedulerState
 
 
-class Base(FullStore):
+class Base(BaseStore):
     """The base class of `PostgresStore`, with the attributes that the functions in these modules use."""
 
     listener: Listener

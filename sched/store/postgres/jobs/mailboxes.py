@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rota.sched.base.ids import RunKey
-    from rota.sched.store.optional import Binding
+    from rota.sched.store.features import Binding
 
 AT_ONCE = 1000
 """The most rows that one transaction deletes from each table."""

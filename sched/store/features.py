@@ -1,19 +1,9 @@
-"""Capabilities that a store need not have. A store lacks a capability if it keeps the default methods here.
-
-A default either does the work in a slower way, or raises an error that suggests a remedy. A caller that has to know
-beforehand calls `lacks`.
-"""
-
-# ruff: noqa: ARG002 - stores that have a capability need the arguments
+"""The part of the store's interface that single features use. `protocol.py` has the rest."""
 
 from __future__ import annotations
 
 from contextlib import nullcontext
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
-
-from rota.sched.base.errors import UsageError
-from rota.sched.store.transaction import Steps, Transaction, transaction
-from rota.sched.store.user_writes import execute_each
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -27,8 +17,8 @@ if TYPE_CHECKING:
     from rota.sched.model.job import NewJob
     from rota.sched.model.limits.held import HeldRun
     from rota.sched.model.names import Clash, HandlerRow
-    from rota.sched.model.order import Place
     from rota.sched.model.steps import Step, Unread
+    from rota.sched.store.transaction import Steps, Transaction
     from rota.sched.store.user_writes import Patience, Write
     from rota.sched.store.values import Event, EventView
     from rota.sched.store.views import Check, RowKind
@@ -39,16 +29,11 @@ T = TypeVar("T")
 Binding = tuple[str, str]
 """An exchange, and the key or pattern with which a mailbox listens to it."""
 
-_NO_SQL = "this store cannot share a transaction with your code: leave out ctx.transaction(), ctx.write and `connection`, or use an SQL store"
-_NO_MAIL = "this store has no mailboxes, which Celery's remote control and events need: use an SQL store"
-_NO_STARTS = "this store cannot record the start of a run, which Celery's worker needs: use an SQL store"
-_NO_BACKFILLS = "this store cannot backfill: submit a job for each missed tick"
-
 
 class Notifications(Protocol):
-    """Without notifications, a new job waits for a scheduler's next poll, and a cancel waits for the worker's next heartbeat."""
+    """Tells schedulers of new jobs, and workers of cancels, sooner than their next poll."""
 
-    on_waiters: Callable[[Sequence[str]], None] = staticmethod(lambda _: None)
+    on_waiters: Callable[[Sequence[str]], None]
     """A callback that a scheduler sets.
 
     `listen` calls it with the ids of jobs that have started to wait for other jobs (`needs`).
@@ -60,30 +45,22 @@ class Notifications(Protocol):
         Calls `wake` when a job is due earlier than the last claim expected, and `cancelled` with the id of each job whose
         running runs should stop.
         """
-        return
 
 
 class HeldChanges(Protocol):
-    """Statements that pause and update runs which wait for a limit (`sched/store/common/limits/held.py`).
-
-    Such a run is *held*. If a store lacks these statements, users can only cancel a held run.
-    """
+    """Statements that pause and update *held* runs, which wait for a limit (`sched/store/common/limits/held.py`)."""
 
     def lock_pending(self, job_id: str) -> Steps[list[str]]:
         """Locks the live runs of a job that are not running, and returns their ticks.
 
         Waits for a scheduler or worker that is starting them.
         """
-        yield from ()
-        return []
 
     def unclaim(self, job_id: str, tick: str) -> Steps[None]:
         """Turns a locked run into a one-off job with the same id, tick and due time."""
-        yield from ()
 
     def write_held(self, job_id: str, runs: Sequence[HeldRun]) -> Steps[None]:
         """Changes locked runs that are held."""
-        yield from ()
 
     def note_pause(self, job_id: str, who: tuple[str, str, str | None] | None) -> Steps[bool]:
         """Records a pause on the live runs of a job that no longer has a row in `job`. Returns whether any run changed.
@@ -93,134 +70,79 @@ class HeldChanges(Protocol):
         A run that already has a pause keeps it, until a redrive. Lists show the pause in the run's row. When the run
         would next start, the store holds it as paused instead.
         """
-        yield from ()
-        return False
 
     def inherit(self, job_id: str, ticks: Sequence[str]) -> Steps[None]:
         """Copies the queue, arguments and policy of a locked job to these locked runs."""
-        yield from ()
 
 
 class EarlyRetries(Protocol):
-    """Supports `Client.retry`. Without this capability, a run always waits for the time of its retry."""
+    """Supports `Client.retry`."""
 
     def hasten(self, job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
         """Makes retrying runs of a job due now (`Run.hastened`), wakes a scheduler, and returns their ticks.
 
         begun: the `begun_at` of each run by its tick. A run that has begun again since stays as it is.
         """
-        raise UsageError(
-            "this store cannot start a retry early: wait for it, or cancel the run and submit its job again"
-        )
 
 
 class FormerKeys(Protocol):
-    """Remembers the idempotency keys that `on_conflict="keep"` has taken from dead jobs.
-
-    Without this capability, a redriven job can run at the same time as the job that has taken its key.
-    """
+    """Remembers the idempotency keys that `on_conflict="keep"` has taken from dead jobs."""
 
     def note_former(self, job: NewJob, former: str) -> Steps[None]:
         """If job `former` is dead, records that it has lost its key to the new `job`. The caller has locked the key.
 
         The record lasts while `former` is live or dead.
         """
-        yield from ()
 
     def lock_former_keys(self, ids: Sequence[str]) -> Steps[dict[str, tuple[object, str | None]]]:
         """Locks the keys that these jobs have lost.
 
         Returns, by job id, a value that identifies the key, and the key's current job.
         """
-        yield from ()
-        return {}
 
     def key_holders(self, ids: Sequence[str]) -> Steps[dict[str, tuple[object, str | None]]]:
         """Like `lock_former_keys`, but takes no lock."""
-        yield from ()
-        return {}
 
     def replacements(self, ids: Iterable[str]) -> Steps[dict[str, str]]:
         """The id of the replacement for each of these jobs that `on_conflict="replace"` replaced while it was running or dead."""
-        yield from ()
-        return {}
 
     def replaced_by(self, ids: Sequence[str]) -> Steps[dict[str, str]]:
         """The inverse of `replacements`: the same pairs, for these replacements."""
-        yield from ()
-        return {}
 
     def give_key_back(self, job_id: str) -> Steps[None]:
         """Gives a job back its former key, which is locked.
 
         For the job that had the key until now, it becomes a former key.
         """
-        yield from ()
 
 
 class ListHints(Protocol):
-    """Finds idempotency keys and tenants for the console's lists.
+    """Finds idempotency keys and tenants for the console's lists."""
 
-    Without this capability, a list shows short ids, and its filter offers only the tenants on the current page.
-    """
-
-    @transaction(reads=True)
-    def tenants(self, kind: RowKind, most: int) -> Steps[list[str]]:
+    def tenants(self, kind: RowKind, most: int) -> Transaction[list[str]]:
         """Up to `most` distinct tenants among the latest rows of a kind."""
-        yield from ()
-        return []
 
     def keys_of(self, ids: Sequence[str]) -> Steps[dict[str, str]]:
         """The idempotency keys of these jobs by id, as far as a bounded search finds them."""
-        yield from ()
-        return {}
 
 
 class Declarations(Protocol):
-    """Stores what `rota apply` remembers about declared schedules (`sched/store/common/apply.py`).
-
-    Without this capability, `rota apply` starts an ended schedule again.
-    """
+    """Stores what `rota apply` remembers about declared schedules (`sched/store/common/apply.py`)."""
 
     def lock_declarations(self) -> Steps[None]:
         """Waits for other applies, and keeps them waiting until the end of the transaction."""
-        yield from ()
 
     def declarations(self, names: Sequence[str]) -> Steps[dict[str, str]]:
         """The texts that `write_declarations` has stored under these names."""
-        yield from ()
-        return {}
 
     def write_declarations(self, texts: Mapping[str, str]) -> Steps[None]:
         """Stores a text under each name, for ever."""
-        yield from ()
 
     def former_jobs(self, names: Sequence[str]) -> Steps[dict[str, str]]:
         """The ids of the ended schedules that had these names, as far as the store still knows them."""
-        yield from ()
-        return {}
 
     def end_schedule(self, job_id: str, why: str) -> Steps[bool]:
-        """Ends a locked schedule, and lets its live runs go on. Returns False if the store can only cancel both together."""
-        yield from ()
-        return False
-
-
-class OnDead(Protocol):
-    """Supports `on_dead`: a job that calls the user's code when a run dies (`sched/model/on_dead.py`).
-
-    Without this capability, a worker whose app has an `on_dead` does not start.
-    """
-
-    reacts_to_deaths: bool = False
-    """Whether the store submits the job that `on_dead.job_for` describes, in the transaction in which a run dies."""
-
-
-class Needs(Protocol):
-    """Jobs that wait for jobs (`sched/model/needs.py`). Without them, a submit with `needs` raises UsageError."""
-
-    keeps_needs: bool = False
-    """Whether the store has the statements of `Waiting` (`sched/store/common/needs/waiters.py`)."""
+        """Ends a locked schedule, and lets its live runs go on. Returns whether it was there."""
 
 
 class Backfilling(Protocol):
@@ -235,46 +157,18 @@ class Backfilling(Protocol):
         The result also has the last series of skipped ticks that begins before `first`, because that series may reach
         into the range. With `glance`, the store may leave out the runs that ended before `first`.
         """
-        raise UsageError(_NO_BACKFILLS)
 
     def kept_seconds(self) -> Steps[float | None]:
         """The age in seconds up to which the store still has every ended run. None if it has never dropped any."""
-        raise UsageError(_NO_BACKFILLS)
 
     def add_fills(self, job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:
         """Adds runs to a locked schedule, and wakes the schedulers. They dispatch each run at its `ready_at`."""
-        raise UsageError(_NO_BACKFILLS)
-
-
-class DeadFilters(Protocol):
-    """The filters that the store supports for redrives and discards.
-
-    A client refuses any other filter. Otherwise the store could ignore that filter, and take too many runs.
-    """
-
-    dead_filters: frozenset[str] = frozenset({"queue", "handler", "tenant", "error", "cause", "since", "until"})
-
-
-class RedriveArguments(Protocol):
-    """Changes single arguments in a redrive (`Redrive.arg`). Without this capability, a redrive can only replace them all."""
-
-    redrives_arg: bool = False
-
-
-class SuspectRuns(Protocol):
-    """Lets workers keep suspects apart from other runs. A suspect is a run that has lost two workers."""
-
-    holds_suspects: bool = False
-    """Whether `begin` takes the keyword `suspects`. With `suspects=False`, it refuses suspects and marks them.
-
-    `BaseStore` sets this for each subclass that defines `begin`, unless the subclass sets it.
-    """
 
 
 class Watcher:
     """Notifies a client of the ends of runs. This base class never hears of one."""
 
-    def watching(self, job_id: str, hear: Callable[[], None]) -> AbstractContextManager[None]:
+    def watching(self, job_id: str, hear: Callable[[], None]) -> AbstractContextManager[None]:  # noqa: ARG002
         """Calls `hear` whenever a run of the job ends during the block."""
         return nullcontext()
 
@@ -282,7 +176,7 @@ class Watcher:
 
 
 class EndNotifications(Protocol):
-    """Notifies clients when a run ends. Without this capability, `wait` finds the end with its next poll."""
+    """Notifies clients when a run ends."""
 
     def end_watcher(self) -> Watcher:
         return Watcher()
@@ -291,7 +185,7 @@ class EndNotifications(Protocol):
 class Throwaway(Protocol):
     """The store of a sandbox, which is a temporary file and never a database of the application."""
 
-    throwaway: bool = False
+    throwaway: bool
 
 
 class KeptTrends(Protocol):
@@ -302,35 +196,25 @@ class KeptTrends(Protocol):
 
         The caller needs only two keys of each: `app`, and the one that `part` names, such as `handlers`.
         """
-        raise UsageError("this store keeps no statistics per handler: use the workers' metrics")
 
 
 class WorkerLimits(Protocol):
-    """Combines the limits that all live workers declare, and applies the strictest value of each.
-
-    Without this capability, the latest `announce` sets the limits.
-    """
+    """Combines the limits that all live workers declare, and applies the strictest value of each."""
 
     def declare(
         self, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
     ) -> Transaction[list[Clash]]:
         """Like `announce`, but the limits count while this worker is live. `member` is None before it has joined."""
-        return cast("Transaction[list[Clash]]", cast("Any", self).announce(handlers, queues))
 
 
 class MemberFigures(Protocol):
-    """The figures that live members report, such as how long runs take. The defaults read the whole `status`."""
+    """The figures that live members report, such as how long runs take."""
 
-    @transaction(reads=True)
-    def figures(self) -> Steps[list[Mapping[str, Any]]]:
+    def figures(self) -> Transaction[list[Mapping[str, Any]]]:
         """The `stats` of the live members' last heartbeats. The caller needs only `run_s`."""
-        view = yield from cast("Any", self).status().steps()
-        return [{"run_s": {queue["name"]: queue["run_s"] for queue in view.queues if queue["run_s"] is not None}}]
 
     def live_members(self) -> Steps[list[Any]]:
         """The kind, host, pid and version of each live member."""
-        view = yield from cast("Any", self).status().steps()
-        return [(each["kind"], each["host"], each["pid"], each["version"]) for each in view.members]
 
 
 class Mailboxes(Protocol):
@@ -342,11 +226,9 @@ class Mailboxes(Protocol):
 
     def keep_mailbox(self, name: str, bindings: Sequence[Binding], seconds: float) -> Transaction[None]:
         """Creates a mailbox or renews it, for `seconds` from now, and adds bindings to it. Deletes some mailboxes whose lease has ended."""
-        raise UsageError(_NO_MAIL)
 
     def drop_mailbox(self, name: str) -> Transaction[None]:
         """Deletes a mailbox with its letters."""
-        raise UsageError(_NO_MAIL)
 
     def post(self, exchange: str, fits: Callable[[str], bool] | str, body: str, seconds: float) -> Transaction[int]:
         """Puts a letter, which expires after `seconds`, into live mailboxes. Returns the number of these mailboxes.
@@ -354,27 +236,18 @@ class Mailboxes(Protocol):
         fits: a function that takes the key of a binding to `exchange`, and says whether its mailbox gets the letter. If
         `exchange` is empty, `fits` is the name of one mailbox.
         """
-        raise UsageError(_NO_MAIL)
 
     def take_letters(self, names: Sequence[str], most: int) -> Transaction[list[tuple[str, str]]]:
         """Deletes and returns the oldest letters of these mailboxes, in order, each as its mailbox and its body."""
-        raise UsageError(_NO_MAIL)
 
     def count_letters(self, name: str) -> Transaction[int]:
         """The number of letters in a mailbox."""
-        raise UsageError(_NO_MAIL)
 
     def queue_length(self, queue: str) -> Transaction[int]:
         """The number of due jobs and of runs in a queue that wait for their start. Delays and retries that lie ahead do not count."""
-        raise UsageError("this store cannot count one queue: use `rota status`")
 
-    @transaction(reads=True)
-    def used_keys(self: Any, keys: Sequence[str]) -> Steps[list[str]]:
+    def used_keys(self: Any, keys: Sequence[str]) -> Transaction[list[str]]:
         """Those of these idempotency keys that name a job, in the given order. It may also return keys that have expired."""
-        found = []
-        for key in keys:
-            found += [key] if (yield from self.jobs_with_key(key)) else []
-        return found
 
 
 class Starts(Protocol):
@@ -385,65 +258,42 @@ class Starts(Protocol):
 
     def note_starts(self, starts: Sequence[tuple[RunKey, int]]) -> Transaction[None]:
         """Stores that these attempts have started, each given by its run and its number. The store forgets that after the run's end."""
-        raise UsageError(_NO_STARTS)
 
     def has_started(self, key: RunKey, attempt: int) -> Transaction[bool]:
         """Whether the latest start that was noted for a run is that of this attempt."""
-        raise UsageError(_NO_STARTS)
 
 
 class KeptSteps(Protocol):
-    """A store that keeps steps and signals also has the statements of `rota.sched.store.common.steps.Stepping`."""
+    """Reads steps and signals. `rota.sched.store.common.steps.Stepping` has the other statements."""
 
     def steps_of(self, key: RunKey, name: str | None = None) -> Steps[list[Step]]:
         """All steps of a run, or the one with this name."""
-        yield from ()
-        return []
 
 
 class Children(Protocol):
-    """A store that keeps `ctx.call` also has the statements of `rota.sched.store.common.children.Calling`."""
+    """Reads the calls of `ctx.call`. `rota.sched.store.common.children.Calling` has the other statements."""
 
     def calls_of(self, parents: Sequence[str]) -> Steps[list[ChildCall]]:
         """The stored calls of these jobs."""
-        yield from ()
-        return []
 
     def callers(self, ids: Sequence[str]) -> Steps[list[ChildCall]]:
         """The stored calls that have these ids."""
-        yield from ()
-        return []
 
     def wake_callers(self, ids: Sequence[str] | None) -> Steps[None]:
         """Wakes the sleeping runs that wait for these calls, or for any call, if it has no open edge."""
-        yield from ()
 
 
 class StartSignals(Protocol):
-    """A store that supports `signal` and `max_delay` in a submit also has the statements of `common.start_signals.Starting`."""
+    """Reads the signals of submits. `common.start_signals.Starting` has the other statements."""
 
     def unread_signals(self, job_id: str) -> Steps[Unread | None]:
         """The start signals that a job has not taken, and that follow its key. None if it has none."""
-        yield from ()
-        return None
 
     def has_taken_signals(self, job_id: str) -> Steps[bool]:
         """Whether a job has taken a start signal. If it has only unread ones, this locks its run, so that it takes none meanwhile."""
-        yield from ()
-        return False
 
     def revive_signals(self, ids: Sequence[str]) -> Steps[None]:
         """Lets the unread start signals of these redriven jobs follow their keys again."""
-        yield from ()
-
-
-class OrderKeys(Protocol):
-    """A store that keeps jobs in order also has the statements of `rota.sched.store.common.order.Lines`."""
-
-    def places_of(self, ids: Sequence[str]) -> Steps[list[Place]]:
-        """The place in its order key's line of each of these jobs. Leaves out jobs that are in no line."""
-        yield from ()
-        return []
 
 
 class KeyOrder(Protocol):
@@ -454,69 +304,57 @@ class KeyOrder(Protocol):
 
     def reserve_keys(self, jobs: Sequence[NewJob]) -> Steps[None]:
         """Locks the keys of these jobs, whether they are in use or not, in the order in which every submit locks keys."""
-        yield from ()
 
 
 class LockWaits(Protocol):
     """Lets a transaction fail instead of waiting for a lock.
 
     A client can then commit concurrent submits together, and one locked idempotency key does not block them all.
-    Without this capability, it commits each job that has a key separately.
     """
+
+    bounds_lock_waits: bool
+    """False if `without_lock_waits` changes nothing. A client then commits each job that has a key separately."""
 
     def without_lock_waits(self, txn: Transaction[T]) -> Transaction[T]:
         """Returns a version of `txn` that raises Unreachable after a short time, instead of waiting for a lock."""
-        return txn
 
 
 class SideEffects(Protocol):
     def side_effects(self) -> list[Check]:
         """Warnings about what the store's schema does to the user's own tables."""
-        return []
 
 
 class Events(Protocol):
     """Events for other services. Each is stored in the transaction of the change that it reports, and waits to be published."""
 
-    @transaction()
-    def events(self, switch: Mapping[str, bool] | None = None) -> Steps[EventView]:
+    def events(self, switch: Mapping[str, bool] | None = None) -> Transaction[EventView]:
         """Switches types of events on or off. Returns the state of each type, and how many events wait."""
-        from rota.sched.store.values import EventView
 
-        yield from ()
-        return EventView({}, 0, None)
-
-    @transaction()
-    def next_events(self, member: int, published: Sequence[int] = ()) -> Steps[list[Event]]:
+    def next_events(self, member: int, published: Sequence[int] = ()) -> Transaction[list[Event]]:
         """Deletes `published` events, given by number, and returns the next ones, the oldest first.
 
         One scheduler publishes all events. For the others, this returns none.
         """
-        yield from ()
-        return []
 
 
 class SqlConnections(Protocol):
     """Transactions that the store shares with the user's code: `ctx.transaction()`, `ctx.write` and `submit(connection=...)`."""
 
-    dialect: str = ""
+    dialect: str
     """SQLAlchemy's name of the database. It decides what counts as quoted in the SQL text of `ctx.write`."""
 
     def engine(self, purpose: str, size: int) -> sa.Engine:
         """A pool of `size` connections for the transactions of handlers."""
-        raise UsageError(_NO_SQL)
 
     def async_engine(self, purpose: str, size: int) -> AsyncEngine:
         """The asyncio twin of `engine`."""
-        raise UsageError(_NO_SQL)
 
     def seal(self, connection: sa.Connection) -> AbstractContextManager[None]:
         """Keeps a handler from ending the transaction on `connection` with SQL text, or through the driver.
 
         The connection comes from `engine`, or is the synchronous side of one from `async_engine`. The transaction may commit at the end
-        of the block. Without a seal, Rota refuses only the methods of SQLAlchemy's connection.
+        of the block.
         """
-        return nullcontext()
 
     def run_on(self, connection: object, txn: Transaction[T]) -> T:
         """Runs a transaction inside the caller's open transaction, and commits nothing.
@@ -524,22 +362,18 @@ class SqlConnections(Protocol):
         If it fails, its writes are undone. An error that belongs to the caller's transaction, such as a deadlock, reaches the caller
         as its own statements would raise it. Raises UsageError if the store does not support this kind of connection.
         """
-        raise UsageError(_NO_SQL)
 
     async def arun_on(self, connection: object, txn: Transaction[T]) -> T:
         """The asyncio twin of `run_on`."""
-        raise UsageError(_NO_SQL)
 
     def drive(self, connection: sa.Connection, txn: Transaction[T]) -> T:
         """Runs a transaction's statements inside the transaction that is open on `connection`.
 
         Unlike `run_on`, this sets no savepoint and raises the driver's own errors.
         """
-        raise UsageError(_NO_SQL)
 
     async def adrive(self, connection: AsyncConnection, txn: Transaction[T]) -> T:
         """The asyncio twin of `drive`."""
-        raise UsageError(_NO_SQL)
 
     def complete(self, connection: sa.Connection, ends: Sequence[End], patience: Patience) -> dict[RunKey, Standing]:
         """Stores the ends of a group of runs, whose `ctx.write` statements commit together.
@@ -547,20 +381,15 @@ class SqlConnections(Protocol):
         This is the first step of the transaction on `connection`. It also sets the time limits of the writes that
         follow.
         """
-        settle: Transaction[dict[RunKey, Standing]] = cast("Any", self).settle(ends)
-        return self.drive(connection, settle)
 
     def between_runs(self, connection: sa.Connection) -> list[Write]:
         """The statements that reset the session after the writes of one run, before the next run of the group writes."""
-        return []
 
     def execute_writes(self, connection: sa.Connection, writes: Sequence[Write]) -> None:
         """Executes the statements of `ctx.write` in order. Raises WriteFailed."""
-        execute_each(connection, writes)
 
     def is_contention(self, error: BaseException) -> bool:
         """Whether a statement has failed because another transaction was in the way, so that it may succeed later."""
-        return False
 
     def outages(
         self, connection: sa.Connection | AsyncConnection | None = None, error: BaseException | None = None
@@ -569,46 +398,24 @@ class SqlConnections(Protocol):
 
         Also checks `error`, which was raised earlier, inside the transaction that is open on `connection`.
         """
-        raise UsageError(_NO_SQL)
 
 
-class Capabilities(
+class Features(
     Notifications,
-    HeldChanges,
     EarlyRetries,
     ListHints,
-    Declarations,
-    OnDead,
-    Needs,
     Backfilling,
-    DeadFilters,
-    RedriveArguments,
-    SuspectRuns,
     EndNotifications,
     Throwaway,
     KeptTrends,
     WorkerLimits,
-    MemberFigures,
     Mailboxes,
     Starts,
-    KeptSteps,
-    OrderKeys,
     KeyOrder,
     LockWaits,
     SideEffects,
     Events,
-    Children,
-    FormerKeys,
-    StartSignals,
     SqlConnections,
     Protocol,
 ):
-    """All capabilities, with their defaults."""
-
-
-def lacks(store: object, capability: type) -> bool:
-    """Whether a store has kept all defaults of a capability. A wrapper has its store in the attribute `wrapped`."""
-    store = getattr(store, "__dict__", {}).get("wrapped", store)
-    own, kind = ({}, store) if isinstance(store, type) else (getattr(store, "__dict__", {}), type(store))
-    names = (name for name in vars(capability) if name[0] != "_")
-    return all(own.get(name, getattr(kind, name)) is getattr(capability, name) for name in names)
+    """Those of the above that no protocol of `common` includes."""
