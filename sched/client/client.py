@@ -16,7 +16,7 @@ from rota.sched.client.alarm import Nap
 from rota.sched.client.base import Awaited, Blocking
 from rota.sched.client.read_methods import ReadMethods
 from rota.sched.client.write_methods import WriteMethods
-from rota.sched.handlers.context import CURRENT
+from rota.sched.handlers.context import AS_CALLER, CURRENT
 from rota.sched.model.job import JobRef
 from rota.sched.model.request import Submission
 from rota.sched.store.protocol import PATIENCE
@@ -96,7 +96,8 @@ class Client(Requests, Blocking):
         return Rows(listing, self.store, self._do, brief=self.brief)
 
     def _do(self, plan: Plan[T]) -> T:
-        return run_now(plans.relay(plan, self._carry_out))
+        result: T = AS_CALLER.get()(run_now, plans.relay(plan, self._carry_out))
+        return result
 
     def _carry_out(self, order: Transaction[Any] | tuple[object, Transaction[Any]] | float | Nap) -> Any:
         if isinstance(order, float):

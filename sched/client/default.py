@@ -12,13 +12,14 @@ import logging
 import os
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import check_url
 from rota.sched.client.client import AsyncClient, Client
-from rota.sched.handlers.context import REPORTING, current_run
+from rota.sched.handlers.context import AS_CALLER, REPORTING, current_run
 from rota.sched.store import open_store
 from rota.sched.store.first_use import load_all
 from rota.sched.store.shared_links import ThreadedLink
@@ -55,6 +56,7 @@ class Framework(NamedTuple):
     joined: returns the framework's transaction that a run has open, if any.
     clients: returns the default clients of an app, which join an open transaction. It takes the app's own store, or None.
     depth: returns 0 outside the framework's transactions, and a higher number for each level of nesting.
+    on_commit: calls a function of a run once the framework's open transaction has committed, or at once without one.
     """
 
     submit: Callable[..., JobRef]
@@ -62,6 +64,7 @@ class Framework(NamedTuple):
     joined: Callable[[Context], Joined | None]
     clients: Callable[[str | None], Clients]
     depth: Callable[[], int]
+    on_commit: Callable[[Context, Callable[[], None]], None]
 
 
 @dataclass
@@ -101,6 +104,10 @@ def use_framework(framework: Framework) -> None:
 def open_transaction(run: Context) -> Joined | None:
     """The framework's transaction that a handler's submits join, as those of a view do."""
     return _process.framework and _process.framework.joined(run)
+
+
+def on_commit(run: Context, function: Callable[[], None]) -> None:
+    _process.framework.on_commit(run, function) if _process.framework else function()
 
 
 def is_store_of(run: Context, store: Store, workers: Store) -> bool:
@@ -144,8 +151,8 @@ def clients_of(app: Origin | None) -> Clients:
 
 
 def submit(call: Call, when: When, connection: object | None, options: Any) -> JobRef:
-    if way := _way(call, connection):
-        return way.submit(call, when, **options)
+    if way := AS_CALLER.get()(_way, call, connection):
+        return cast("JobRef", AS_CALLER.get()(partial(way.submit, call, when, **options)))
     return clients_of(call.app).blocking.submit(call, when, connection=connection, **options)
 
 

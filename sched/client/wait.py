@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import duration_text, seconds
-from rota.sched.base.errors import NotMigrated, RotaError, TimedOut, Unreachable, UsageError
+from rota.sched.base.errors import NotFound, NotMigrated, RotaError, TimedOut, Unreachable, UsageError
 from rota.sched.base.ids import RunKey, check_target, short
 from rota.sched.base.shell import argument
 from rota.sched.client.alarm import Alarm, Nap
+from rota.sched.client.plans import joining
 from rota.sched.client.show import naming, showing
 from rota.sched.model.attempts import NEVER_CAME, has_failed_after_commit, result_of
 from rota.sched.model.celery_tasks import task_of
@@ -57,6 +58,10 @@ def waiting(
             try:
                 ended = yield from looks.ended()
             except NotMigrated:
+                raise
+            except NotFound as error:
+                if joining(store, None):
+                    error.args = (f"{error}. A job of the handler's block exists only once the handler has returned",)
                 raise
             except Unreachable as error:
                 outage = error

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import operator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Protocol, TypeVar, overload
@@ -365,6 +366,8 @@ class Context(Protocol):
 
 CURRENT: ContextVar[Context | None] = ContextVar("run", default=None)
 """The context of the handler that is running in this thread or task. Tasks that a handler starts inherit it."""
+AS_CALLER: ContextVar[Callable[..., Any]] = ContextVar("as caller", default=operator.call)
+"""Calls a function that makes a request. In a pool's thread, it lends it the context variables of the handler that uses the pool."""
 REPORTING = ContextVar("reporting", default=False)
 """True while Rota logs the outcome of the current run.
 

@@ -11,6 +11,7 @@ from contextlib import contextmanager, nullcontext
 from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from functools import partial
 from numbers import Real
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
@@ -42,7 +43,7 @@ from rota.workers.commits.transaction import (
     use_checkpoint,
 )
 from rota.workers.running import call_handler
-from rota.workers.running.repeats import Repeats, call_of
+from rota.workers.running.repeats import Repeats, call_of, needs_receipt
 from rota.workers.steps import log, step_calls, step_waits
 from rota.workers.steps.step_failures import StepStoppedError, current_task, handled_here, own_exception
 from rota.workers.steps.step_state import IN_STEP
@@ -298,6 +299,9 @@ class RunContext:
         return self._pools.client_line.take_turn(self._attempt, call, awaited=awaited)
 
     def _record(self, more: Pending) -> None:
+        self._add(more) if self._attempt.block else default.on_commit(self, partial(self._add, more))
+
+    def _add(self, more: Pending) -> None:
         self._join_steps(last=True)
         with TURN:
             self._check_in_time()
@@ -385,7 +389,7 @@ class RunContext:
         self._note_submit(connection)
         self._note_effect(connection)
         self._note_successors(jobs)
-        calls = {job.id: call_of(job) for job in jobs if not (in_block or job.is_idempotent)}
+        calls = {job.id: call_of(job) for job in jobs if not in_block and needs_receipt(job)}
         with self._numbered(store, calls) as receipts:
 
             def request(batch: Sequence[NewJob], **how: bool) -> Transaction[list[JobRef]]:

@@ -21,6 +21,14 @@ if TYPE_CHECKING:
     from rota.workers.commits.connection_pools import Pools
 
 
+def needs_receipt(job: NewJob) -> bool:
+    """A job's own key says what a repetition does. But it covers no signal, and refuses another time, as from the clock."""
+    if job.signal:
+        return not job.signal.key
+    timed = isinstance(job.when, Once) and job.when.at is not None
+    return not job.name and (job.key is None or (timed and job.on_conflict == "refuse"))
+
+
 def call_of(job: NewJob) -> list[Any]:
     """The values that make two submits equal. The time of a one-off job is not among them, because it often comes from the clock."""
     schedule = None if isinstance(job.when, Once) else job.when.to_json()

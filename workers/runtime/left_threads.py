@@ -16,7 +16,7 @@ import threading
 import time
 from concurrent.futures import Future, ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import suppress
-from contextvars import ContextVar
+from contextvars import Context, ContextVar, copy_context
 from dataclasses import dataclass
 from functools import cache, partial, wraps
 from importlib import import_module
@@ -27,7 +27,7 @@ from types import AsyncGeneratorType
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.callables import is_of_app
-from rota.sched.handlers.context import CURRENT
+from rota.sched.handlers.context import AS_CALLER, CURRENT
 
 if TYPE_CHECKING:
     import subprocess
@@ -63,14 +63,21 @@ class PoolCall:
 
     def __init__(self, attempt: Any, pool: ThreadPoolExecutor) -> None:
         self.attempt, self.pool, self.room = attempt, id(pool), getattr(pool, "_max_workers", 0)
+        self._variables = AS_CALLER.get()(copy_context)
 
     def run(self, function: Callable[[], Any]) -> Any:
         before, self.thread = POOL_CALL.set(self), threading.get_ident()
+        lent = AS_CALLER.set(self._as_caller)
         try:
             return function()
         finally:
+            AS_CALLER.reset(lent)
             POOL_CALL.reset(before)
-            self.attempt = None
+            self.attempt, self._variables = None, Context()
+
+    def _as_caller(self, function: Callable[..., Any], *args: Any) -> Any:
+        lends = CURRENT.get() is None and self.attempt and not self.attempt.over
+        return self._variables.copy().run(function, *args) if lends else function(*args)
 
 
 @dataclass

@@ -1,7 +1,7 @@
 """Keeps a retry from repeating the submits and signals of a handler.
 
 Each leaves a *receipt*: a row among the idempotency keys, which has the id of the job, and lasts while the handler's run
-is live or dead. A store without start signals keeps no receipts.
+is live or dead. The receipt of a cancelled job is void, because a handler may cancel a job and submit it again.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from rota.sched.model.job import JobRef, NewJob
 from rota.sched.model.steps import Signalled
 from rota.sched.store.common.submit import all_or_none, submit_jobs
 from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -51,11 +52,16 @@ def submit_once(
     def steps() -> Steps[list[JobRef]]:
         keys = yield from receipts.keys(store, ids)
         kept = yield from store.keep_receipts(receipts.run, {key: each for each, key in keys.items()}, replace=False)
-        refs = {each: JobRef(kept[key], duplicate=True) for each, key in keys.items() if kept[key] != each}
+        earlier = {each: kept[key] for each, key in keys.items() if kept[key] != each}
+        ended = (yield from store.rows("history", Filter(jobs=[*earlier.values()], limit=None))) if earlier else ()
+        void = {row["job_id"] for row in ended if row["outcome"] == "cancelled"}
+        refs = {each: JobRef(job, duplicate=True) for each, job in earlier.items() if job not in void}
         if new := [job for job in jobs if job.id not in refs]:
             stored = yield from (all_or_none(submit_jobs(store, new, **how)) if refs else submit).steps()
             answers = {job.id: ref for job, ref in zip(new, stored, strict=True)}
-            if others := {keys[each]: ref.id for each, ref in answers.items() if each in keys and ref.id != each}:
+            if others := {
+                keys[each]: ref.id for each, ref in answers.items() if each in keys and ref.id != kept[keys[each]]
+            }:
                 yield from store.keep_receipts(receipts.run, others, replace=True)
             refs |= answers
         return [refs[job.id] for job in jobs]

@@ -369,6 +369,11 @@ def test_writes_jobs_and_callbacks_of_a_run_commit_together(till):
     assert till.entries() == ["before%", "followed", "inside%", "model", "on commit", "submitted"]
 
 
+def test_the_rollback_of_a_plain_transaction_drops_its_writes_and_followers(till):
+    run(till, "records_in_plain_transactions")
+    assert till.entries() == ["kept job", "kept write%"]
+
+
 def test_a_job_joins_a_plain_transaction_of_a_handler(till):
     run(till, "plain_transactions")
     assert till.entries() == ["committed"]

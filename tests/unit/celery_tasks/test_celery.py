@@ -1199,6 +1199,23 @@ def test_a_repeated_task_sends_a_task_whose_id_an_earlier_one_has_had(celery, st
 # What Rota adds
 
 
+def test_an_autoretry_after_a_block_rolls_it_back_and_runs_again(celery, start):
+    @celery.task(bind=True, shared=False, autoretry_for=(ConnectionError,), default_retry_delay=1)
+    def charge(self):
+        with rota.current_run().transaction() as connection:
+            connection.execute(text("insert into charge values (:n)"), {"n": self.request.retries})
+        if not self.request.retries:
+            raise ConnectionError
+
+    box = start()
+    with box.transaction() as connection:
+        connection.execute(text("create table charge (id int)"))
+    charge.delay()
+    box.advance("5m")
+    with box.transaction() as connection:
+        assert (connection.execute(text("select id from charge")).all(), list(box.client.dead())) == ([(1,)], [])
+
+
 @pytest.mark.parametrize("late", [False, True])
 @pytest.mark.parametrize("then", ["returns", "is lost", "raises", "retries"])
 def test_the_own_transaction_of_a_task_commits_with_its_result_and_its_chain_or_not_at_all(celery, start, late, then):

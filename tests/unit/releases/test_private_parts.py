@@ -19,6 +19,11 @@ DOCUMENTED = {"_asdict", "_replace", "_fields", "_make", "_field_defaults", "_ex
 """Public in spite of the underscore: of named tuples, `os` and SQLAlchemy's rows."""
 OWN = {
     "_app",
+    "_block_on",
+    "_signalling",
+    "_snoozes",
+    "_submitting",
+    "_thread",
     "_call",
     "_callers_error",
     "_start",

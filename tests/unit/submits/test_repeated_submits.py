@@ -1,10 +1,11 @@
 """A retry repeats no submit and no signal of its handler, and all spellings of a submit answer a rollback alike."""
 
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from rota import App, Client, Context, NoRetry, Retry, Snooze, Submission, after, at
+from rota import App, Client, Context, NoRetry, NotFound, Retry, Snooze, Submission, after, at
 from rota.testing import Sandbox
 
 LATER = after("300d")
@@ -104,9 +105,10 @@ def test_a_time_from_the_clock_and_new_members_make_no_second_job(shop):
 
 
 @pytest.mark.parametrize(
-    "options", [{"on_conflict": "keep"}, {"on_conflict": "replace"}, {"on_conflict": "keep", "signal": "go"}]
+    ("options", "runs"),
+    [({"on_conflict": "keep"}, 3), ({"on_conflict": "replace"}, 3), ({"on_conflict": "keep", "signal": "go"}, 1)],
 )
-def test_a_job_whose_key_is_free_again_does_not_run_again(shop, options):
+def test_a_key_that_is_free_again_starts_a_job_as_asked_but_no_signal_is_sent_twice(shop, options, runs):
     shop.app.handler(name="listen")(lambda ctx: options.get("signal") and ctx.wait_for("go"))
 
     def bill(ctx: Context):
@@ -114,7 +116,56 @@ def test_a_job_whose_key_is_free_again_does_not_run_again(shop, options):
         shop.fail(1, 2)
 
     shop.run(bill)
-    assert [run.outcome for run in shop.box.runs if run.handler == "listen"] == ["succeeded"]
+    assert [run.outcome for run in shop.box.runs if run.handler == "listen"] == ["succeeded"] * runs
+
+
+def test_a_key_and_a_time_from_the_clock_make_one_job(shop):
+    def bill(ctx: Context):
+        ctx.submit(shop.pay.call(1), at(datetime.now(UTC) + timedelta(days=300 + ctx.attempt)), key="one")
+        shop.fail(1, 2)
+
+    shop.run(bill)
+    assert shop.jobs == [1]
+
+
+@pytest.mark.parametrize("cancels", ["first", "on an error"])
+def test_a_job_that_was_cancelled_is_submitted_again_once(shop, cancels):
+    def bill(ctx: Context):
+        if cancels == "first":
+            shop.app.client.cancel(handler="pay")
+        job = ctx.submit(shop.pay.call(1), LATER)
+        if cancels == "on an error" and ctx.attempt == 1:
+            shop.app.client.cancel(job)
+        shop.fail(1, 2)
+
+    shop.run(bill)
+    assert shop.jobs == [1]
+
+
+@SPELLINGS
+@pytest.mark.parametrize("in_step", [False, True])
+def test_a_submit_in_a_thread_pool_is_one_of_the_handler(shop, submit, in_step):
+    def bill(ctx: Context):
+        def fan_out():
+            with ThreadPoolExecutor(2) as pool:
+                list(pool.map(lambda n: submit(shop, ctx, shop.pay.call(n)), [1, 2, 2]))
+            shop.fail(1, 2)
+
+        ctx.step("fan out", fan_out) if in_step else fan_out()
+
+    shop.run(bill, tenant="acme")
+    assert shop.jobs == [1, 2, 2]
+    assert {job["tenant"] for job in shop.box.client.jobs(handler="pay")} == {"acme"}
+
+
+def test_a_wait_for_a_job_of_the_open_block_names_the_cause(shop):
+    def bill(ctx: Context):
+        with ctx.transaction():
+            job = ctx.submit(shop.pay.call(1), LATER)
+        with pytest.raises(NotFound, match="only once the handler has returned"):
+            shop.app.client.wait(job)
+
+    shop.run(bill)
 
 
 def test_a_later_chunk_gets_its_own_job_and_a_submit_above_the_loop_does_not(shop):

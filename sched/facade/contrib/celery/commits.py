@@ -170,14 +170,15 @@ def _watch_tracer() -> None:
         def handle_after_end(info: Any, task: Any, request: Any, *args: Any, **more: Any) -> Any:
             if (sender := _sender_of(request.id, request)) is None:
                 return handle(info, task, request, *args, **more)
-            refused = info.state == states.RETRY and sender.attempt.block is not None
+            # A retry with an exception, as that of `autoretry_for`, is a failure, so it expects the rollback.
+            refused = info.state == states.RETRY and sender.attempt.block and getattr(info.retval, "exc", None) is None
             if info.state == states.IGNORED:
                 sender.on_ignore()
             AdaptedRun(sender.ctx).close(IN_HOOK)
             if not refused:
                 return handle(info, task, request, *args, **more)
             try:
-                raise rolled_back_by("self.retry()") from getattr(info.retval, "exc", None)
+                raise rolled_back_by("self.retry()")
             except NoRetry as error:
                 sender.own, info.state, info.retval = [], states.FAILURE, error
                 return handle(info, task, request, *args, **more | {"call_errbacks": True})

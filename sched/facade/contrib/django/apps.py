@@ -35,4 +35,5 @@ class RotaConfig(AppConfig):  # type: ignore[misc]  # Django has no types
         for connection in connections.all(initialized_only=True):
             handler_transaction.watch(connection=connection)
         submits = submitting.submit_call, submitting.asubmit_call
-        default.use_framework(default.Framework(*submits, submitting.joined, clients.of_store, submitting.depth))
+        others = submitting.joined, clients.of_store, submitting.depth, submitting.on_commit
+        default.use_framework(default.Framework(*submits, *others))

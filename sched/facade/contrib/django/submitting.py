@@ -117,6 +117,12 @@ def joined(ctx: Context) -> Joined | None:
     return _PlainAtomic(run.pools.store) if _open_transactions() and not (in_sandbox(ctx) or run.attempt.lost) else None
 
 
+def on_commit(ctx: Context, function: Callable[[], None]) -> None:
+    """Lets the rollback of a handler's plain `transaction.atomic` drop a call of `function`."""
+    open_ = [each for each in connections.all(initialized_only=True) if each.in_atomic_block]
+    open_[0].on_commit(function) if open_ and not in_sandbox(ctx) else function()
+
+
 def depth() -> int:
     """Returns 0 outside transactions, and a higher number for each nested `atomic` block, including a TestCase's."""
     manual = not all(each["AUTOCOMMIT"] for each in connections.settings.values())

@@ -80,6 +80,15 @@ def plain_transactions(ctx) -> None:
 
 
 @app.handler(retry=ONCE)
+def records_in_plain_transactions(ctx) -> None:
+    for text in ("lost", "kept"):
+        with transaction.atomic():
+            ctx.follow(note.call(f"{text} job"))
+            ctx.write(INSERT, {"text": f"{text} write"})
+            transaction.set_rollback(text == "lost")
+
+
+@app.handler(retry=ONCE)
 def given_up(ctx) -> str:
     with mock.patch.object(ctx._attempt, "phase", new="given_up"), transaction.atomic():
         try:
