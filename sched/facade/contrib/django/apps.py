@@ -34,6 +34,5 @@ class RotaConfig(AppConfig):  # type: ignore[misc]  # Django has no types
         connection_created.connect(handler_transaction.watch)
         for connection in connections.all(initialized_only=True):
             handler_transaction.watch(connection=connection)
-        submits = submitting.submit_call, submitting.asubmit_call
-        others = submitting.joined, clients.of_store, submitting.depth, submitting.on_commit
-        default.use_framework(default.Framework(*submits, *others))
+        ways = submitting.submit_call, submitting.asubmit_call, submitting.joined, clients.of_store
+        default.use_framework(default.Framework(*ways, submitting.depth, submitting.on_commit))
