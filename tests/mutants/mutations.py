@@ -1585,6 +1585,14 @@ MUTATIONS = (
         (f"{CROSSINGS}[500026]",),
     ),
     Mutation(
+        "order-sweep-ignores-goes-on",
+        0,
+        (Edit(POSTGRES_LINES, "and h.goes_on and", "and false and"),),
+        (
+            "tests/store/order/test_stuck_keys.py::test_the_next_job_waits_for_a_handler_of_0_6_that_goes_on_until_its_worker_is_lost",
+        ),
+    ),
+    Mutation(
         "crossing-dead-job-lets-the-next-one-go",
         0,
         (Edit(SQL_LINES, " if each.release_on_dead or each.job_id not in blocks}", "}"),),
@@ -1614,12 +1622,6 @@ MUTATIONS = (
         0,
         (Edit(SQL_LINES, "values(ready_at=t.BEHIND, expires_at=None)", "values(expires_at=None)"),),
         (ON_SQLITE + "test_a_job_that_releases_its_key_at_its_death_is_redriven_to_the_end_of_the_line",),
-    ),
-    Mutation(
-        "order-sweep-ignores-goes-on",
-        0,
-        (Edit(POSTGRES_LINES, "and h.goes_on and", "and false and"),),
-        (CONFORMANCE + "test_the_next_job_waits_for_the_code_after_a_transaction",),
     ),
     Mutation(
         "order-positions-ignore-the-calls",

@@ -15,6 +15,7 @@ from typing import Any
 
 from rota import App, Cancel, Context, NoRetry, Retry, RetryAfter, Snooze
 from rota.commands import rota_command
+from rota.workers.running import isolated_child
 
 app = App("isolated")
 INSERT = "insert into isolated_effect values (%s, %s)"
@@ -143,10 +144,13 @@ def effect(ctx: Context, key: str, dies: str = "") -> None:
         if first and dies == "before the commit":
             os.kill(os.getpid(), signal.SIGKILL)
         ctx.result("kept")
-    if first and dies == "after the commit":
+    if first and dies == "after the block":
         os.kill(os.getpid(), signal.SIGKILL)
+    # No code of a handler runs after the commit, but `judge` does.
+    if first and dies == "after the commit":
+        isolated_child.judge = lambda *_: os.kill(os.getpid(), signal.SIGKILL)
     if first and dies == "hangs after the commit":
-        time.sleep(3600)
+        isolated_child.judge = lambda *_: time.sleep(3600)
 
 
 @app.handler(isolate="process")
@@ -171,6 +175,11 @@ def waits(gate: str) -> str:
     while not Path(gate).exists():
         time.sleep(0.02)
     return "through"
+
+
+@app.handler(isolate="process")
+def repeats(letter: str, times: int) -> str:
+    return letter * times
 
 
 @app.handler

@@ -395,14 +395,14 @@ async def test_a_transaction_in_the_process_completes_the_run_and_the_worker_kno
     *_, begun = house.started()
     attempt = attempt_of(name, begun=begun, key="k")
     async with pool(store_url) as found:
-        assert (await found.run(attempt)).kind == "completed"
+        assert (await found.run(attempt)).kind == "succeeded"
     assert attempt.completed
     assert effects(house) == 1
     assert house.sql("select outcome from rota.history") == [("succeeded",)]
 
 
 @pytest.mark.tier("core")
-@pytest.mark.parametrize(("when", "count"), [("before the commit", 0), ("after the commit", 1)])
+@pytest.mark.parametrize(("when", "count"), [("before the commit", 0), ("after the block", 0), ("after the commit", 1)])
 async def test_the_worker_knows_whether_a_dead_process_had_committed(house, store_url, when, count):
     house.sql(isolated_app.TABLE)
     *_, begun = house.started()
@@ -410,7 +410,7 @@ async def test_the_worker_knows_whether_a_dead_process_had_committed(house, stor
     async with pool(store_url) as found:
         with pytest.raises(ProcessDied):
             await found.run(attempt)
-    assert attempt.completed == attempt.result_stored == (count == 1)
+    assert attempt.completed == (count == 1)
     assert effects(house) == count
 
 
@@ -421,7 +421,7 @@ async def test_a_run_that_commits_before_its_timeout_is_completed(house, store_u
     async with pool(store_url) as found:
         with pytest.raises(TimeoutError) as caught:
             await found.run(attempt)
-    assert judge(attempt, None, caught.value, 0.5).kind == "completed"
+    assert judge(attempt, None, caught.value, 0.5).kind == "succeeded"
 
 
 async def test_progress_and_checkpoints_outlive_the_process(house, store_url):
@@ -483,17 +483,16 @@ def test_a_worker_runs_isolated_handlers_next_to_others(members, tmp_path):
     jobs = [members.submit("echo", value=1), members.submit("echo_later", value=1), members.submit("not_isolated")]
     printing = members.submit("where", text="printed in the process")
     effect = members.submit("effect", key="k", dies="after the commit")
-    again = members.submit("effect", key="a", dies="before the commit")
+    again = members.submit("effect", key="a", dies="after the block")
     late = members.submit("late", way="C", pid_file=str(tmp_path / "pids"))
-    for job in (*jobs, printing, again):
+    for job in (*jobs, printing, effect, again):
         members.until("the end", lambda job=job: members.ended(job))
         assert members.ended(job)[0] == "succeeded"
-    large = members.submit("echo", value="x" * 1_000_000)
-    assert "it has 1000002 bytes" in members.until("the end of a large job", lambda: members.ended(large))[3]
-    assert "printed in the process\n" in members.log_of(members.worker)
     death = "select reason from rota.dead where job_id = %s and attempt = 1"
-    assert "had completed it, with ProcessDied" in members.until("its death", lambda: members.value(death, effect))
-    assert members.ended(again)[1] == 2
+    large = members.submit("repeats", letter="x", times=2**20)
+    assert "it has 1048578 bytes" in members.until("the death of a large job", lambda: members.value(death, large))
+    assert "printed in the process\n" in members.log_of(members.worker)
+    assert (members.ended(effect)[1], members.ended(again)[1]) == (1, 2)
     assert members.value("select count(*) from isolated_effect") == 2
     members.until(
         "the hanging run to die", lambda: members.value("select count(*) from rota.dead where job_id = %s", late)

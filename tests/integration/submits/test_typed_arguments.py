@@ -50,7 +50,7 @@ def test_each_type_arrives_in_sync_async_and_isolated_handlers(fleet):
         assert result(fleet, job) == ARRIVED
 
 
-def test_a_result_that_follows_the_commit_arrives_with_its_type(fleet):
+def test_a_result_that_follows_a_block_arrives_with_its_type(fleet):
     with Client.open(fleet.store) as client:
         jobs = client.submit_many(handler.call() for handler in typed_app.ORDERS)
         assert [client.wait(job, BOUND) for job in jobs] == [VALUES["order"]] * 3

@@ -53,14 +53,14 @@ def has_a_window() -> None:
 
 
 @app.handler(retry=Retry(attempts=2, base=0.1))
-def commits_and_goes_on(ctx: Context, then: str) -> str:
-    """Fails once, then commits, and returns or raises afterwards."""
+def goes_on_after_its_block(ctx: Context, then: str) -> str:
+    """Fails once, then ends a block, and returns or raises afterwards."""
     if ctx.attempt == 1:
         raise RuntimeError("before")
     with ctx.transaction():
         pass
     if then == "raise":
-        raise RuntimeError("too late to fail")
+        raise RuntimeError("after the block")
     return "late result"
 
 

@@ -234,9 +234,9 @@ def test_every_end_of_a_run_leaves_its_row_and_no_message(outcomes, management, 
     outcomes.until("all queues to be empty", lambda: not queues_with_messages(management, node_url))
 
 
-def test_results_and_errors_after_the_commit_of_a_run_are_stored_with_it(outcomes):
+def test_results_and_errors_after_a_block_decide_the_outcome_of_its_run(outcomes):
     for then in ("return", "raise"):
-        ref = outcomes.client.submit(Call("commits_and_goes_on", {"then": then}, "outcomes"))
+        ref = outcomes.client.submit(Call("goes_on_after_its_block", {"then": then}, "outcomes"))
         returned = "select result = '\"late result\"' from rota.history where job_id = %s"
         late = (
             returned if then == "return" else "select jsonb_array_length(errors) = 2 from rota.dead where job_id = %s"
@@ -247,7 +247,7 @@ def test_results_and_errors_after_the_commit_of_a_run_are_stored_with_it(outcome
         assert f"{'succeeded' if then == 'return' else 'dead'}, attempt 2" in title
         expected = [
             "  attempt 1: RuntimeError: before",
-            "  attempt 2, after its commit: RuntimeError: too late to fail",
+            "  attempt 2: RuntimeError: after the block",
         ]
         assert attempts == expected[: 1 if then == "return" else 2]
 

@@ -1200,9 +1200,9 @@ def test_a_repeated_task_sends_a_task_whose_id_an_earlier_one_has_had(celery, st
 
 
 @pytest.mark.parametrize("late", [False, True])
-@pytest.mark.parametrize("then", ["returns", "is lost", "raises", "retries"])
+@pytest.mark.parametrize("then", ["returns", "is lost", "raises", "throws", "retries"])
 def test_the_own_transaction_of_a_task_commits_with_its_result_and_its_chain_or_not_at_all(celery, start, late, then):
-    @celery.task(bind=True, shared=False, acks_late=late)
+    @celery.task(bind=True, shared=False, acks_late=late, throws=(KeyError,))
     def charge(self):
         with rota.current_run().transaction() as connection:
             connection.execute(text("insert into charge values (1)"))
@@ -1210,6 +1210,8 @@ def test_the_own_transaction_of_a_task_commits_with_its_result_and_its_chain_or_
             raise self.retry(countdown=1)
         if then == "raises":
             raise ValueError
+        if then == "throws":
+            raise KeyError
         return "receipt"
 
     box = start()
@@ -1219,9 +1221,10 @@ def test_the_own_transaction_of_a_task_commits_with_its_result_and_its_chain_or_
     if then == "is lost":
         box.kill_worker()
     box.advance("5m")
-    failed = then in {"raises", "retries"}
+    failed = then in {"raises", "throws", "retries"}
     assert noted(celery) == ["errback" if failed else "receipt"]
-    assert ["self.retry() comes after" in run["reason"] for run in box.client.dead()] == [then == "retries"] * failed
+    refused = ["self.retry() comes after" in run["reason"] for run in box.client.dead()]
+    assert refused == {"raises": [False], "retries": [True]}.get(then, [])
     with box.transaction() as connection:
         assert connection.execute(text("select id from charge")).all() == [(1,)] * (not failed)
 
