@@ -116,13 +116,13 @@ def total(numbers):
     return sum(numbers)
 
 
-@shared_task(name="shop.pay")
-def pay():
-    """Dies after its own commit."""
+@shared_task(name="shop.pay", bind=True)
+def pay(self):
+    """Dies after its commit, before the result backend has its result."""
     with rota.current_run().transaction(raw=True) as connection:
         connection.execute("insert into public.charge values (7)")
-        rota.current_run().result([7])
-    os.kill(os.getpid(), signal.SIGKILL)
+    self.backend.store_result = lambda *_, **__: os.kill(os.getpid(), signal.SIGKILL)
+    return [7]
 
 
 class DyingAfterSuccess(Task):

@@ -321,8 +321,8 @@ def test_hostile_text_harms_nobody(fleet, console, browser):
         job = client.submit(call("echo", value=evil), every("1h"), tenant="t").id
         fleet.db.execute("update rota.job set name = %s", [evil])  # Rota itself refuses such a name
         client.trigger(job, reason=evil)
+        fleet.until("the run", lambda: fleet.value("select count(*) from rota.history"))
         client.pause(job, reason=evil)
-    fleet.until("the run", lambda: fleet.value("select count(*) from rota.history"))
     for path in (
         *SCREENS,
         f"/job?{urlencode({'id': evil})}",

@@ -177,11 +177,6 @@ def waits(gate: str) -> str:
     return "through"
 
 
-@app.handler(isolate="process")
-def repeats(letter: str, times: int) -> str:
-    return letter * times
-
-
 @app.handler
 def not_isolated() -> str:
     return "here"

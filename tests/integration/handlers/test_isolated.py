@@ -231,13 +231,16 @@ async def test_a_process_that_is_killed_while_idle_costs_no_attempt():
         assert (await result(found, "where"))["pid"] != pid
 
 
-async def test_a_run_whose_result_cannot_be_stored_succeeds_with_a_reason():
+async def test_a_run_whose_result_cannot_be_stored_is_dead():
     async with pool() as found:
-        verdict = await found.run(attempt_of("large", size=70_000))
-        assert (verdict.kind, verdict.result) == ("succeeded", None)
-        assert verdict.reason == "the result was not stored: it has 70002 bytes, the limit is 65536"
+        verdict = await found.run(attempt_of("large", size=2**20))
+        assert (verdict.kind, verdict.result) == ("dead", None)
+        assert verdict.reason.startswith(
+            "the result cannot be stored, because it has 1048578 bytes, the limit is 1048576"
+        )
         verdict = await found.run(attempt_of("not_json"))
-        assert verdict.reason.startswith("the result was not stored, because it is not JSON: ")
+        assert verdict.kind == "dead"
+        assert verdict.reason.startswith("the result cannot be stored, because it is not JSON: ")
 
 
 async def test_signals_keep_their_meaning_across_processes():
@@ -489,7 +492,7 @@ def test_a_worker_runs_isolated_handlers_next_to_others(members, tmp_path):
         members.until("the end", lambda job=job: members.ended(job))
         assert members.ended(job)[0] == "succeeded"
     death = "select reason from rota.dead where job_id = %s and attempt = 1"
-    large = members.submit("repeats", letter="x", times=2**20)
+    large = members.submit("large", size=2**20)
     assert "it has 1048578 bytes" in members.until("the death of a large job", lambda: members.value(death, large))
     assert "printed in the process\n" in members.log_of(members.worker)
     assert (members.ended(effect)[1], members.ended(again)[1]) == (1, 2)

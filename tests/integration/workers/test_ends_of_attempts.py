@@ -39,7 +39,7 @@ WAYS = {
     "commits-late": "dead",
 }
 ENDED = """
-select outcome, reason, attempt, losses, errors from rota.history where job_id = %(id)s and not goes_on
+select outcome, reason, attempt, losses, errors from rota.history where job_id = %(id)s
 union all select 'dead', reason, attempt, losses, errors from rota.dead where job_id = %(id)s
 """
 HELD = "select count(*) from rota.run_progress where job_id = %s"
@@ -65,7 +65,9 @@ class Jobs:
     def outcome(self, job):
         ended = self.fleet.until("an outcome", lambda: self.fleet.db.execute(ENDED, {"id": job}).fetchone())
         *facts, errors = ended
-        stacks = [(each["type"], "ends_app.py" in each.get("traceback", "")) for each in errors or ()]
+        # A worker hands back a run that it has begun ahead of a free slot, so that note depends on the machine's speed.
+        errors = [each for each in errors or () if each["type"] != "WorkerBusy"]
+        stacks = [(each["type"], "ends_app.py" in each.get("traceback", "")) for each in errors]
         return [re.sub(r"\d{3,}", "", each) if isinstance(each, str) else each for each in facts], stacks
 
     def let_end(self, way):

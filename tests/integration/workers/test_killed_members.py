@@ -243,7 +243,7 @@ def test_a_run_whose_message_was_lost_is_found_and_executed(store_url, broker_ur
 
 
 def test_an_end_that_the_store_rejects_does_not_affect_other_runs(fleet):
-    """Its run ends as well, without the value that could not be stored."""
+    """Its run is dead, because its result could not be stored."""
     fleet.db.execute(
         "create function refuse() returns trigger language plpgsql as"
         " $$ begin raise exception 'no results of % here', new.handler; end $$;"
@@ -252,9 +252,9 @@ def test_an_end_that_the_store_rejects_does_not_affect_other_runs(fleet):
     )
     with Client.open(fleet.store) as client:
         client.submit_many([effect.call(key=f"n{n}") for n in range(20)] + [echo.call(value=1)])
-    fleet.until("all ends", lambda: fleet.value("select count(*) from rota.history") == 21)
+    fleet.until("all ends", lambda: fleet.value("select count(*) from rota.history") == 20)
     assert fleet.value("select count(*) from demo_effect") == 20
-    (reason,) = fleet.db.execute("select reason from rota.history where handler = 'echo'").fetchone()
+    reason = fleet.until("the death", lambda: fleet.value("select reason from rota.dead where handler = 'echo'"))
     assert "cannot be stored" in reason
     assert "no results of echo here" in reason
 

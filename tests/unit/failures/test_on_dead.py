@@ -35,17 +35,17 @@ def test_the_handler_gets_the_run_its_arguments_and_its_error_once_for_each_deat
 
 
 def test_neither_the_job_for_a_death_nor_its_children_cause_another():
-    app = App("shop")
+    app, numbers = App("shop"), iter([1, 2])  # a redrive would not repeat an equal submit
 
     @app.handler
-    def mail(again: bool):  # noqa: FBT001
+    def mail(again: bool, number: int = 0):  # noqa: FBT001
         if again:
             app.client.submit(mail.call(again=False))
         raise NoRetry
 
     @app.on_dead
     def alert(dead: DeadRun):
-        mail.call(again=True).submit()
+        mail.call(again=True, number=next(numbers)).submit()
         raise NoRetry
 
     with Sandbox(app) as sandbox:
