@@ -1225,7 +1225,7 @@ MUTATIONS = (
         0,
         (Edit("sched/store/common/redrive_rules.py", "(row.revived or row.failed_after_commit)", "row.revived"),),
         (
-            "tests/store/writes/test_handover.py::test_a_run_that_fails_after_its_completion_is_dead_and_nothing_repeats_it[sqlite]",
+            "tests/store/writes/test_handover.py::test_nothing_repeats_a_run_that_a_worker_of_0_6_has_failed_after_its_commit[sqlite]",
         ),
     ),
     # Rule 13: a checkpoint's commit without an answer.
