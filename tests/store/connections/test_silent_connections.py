@@ -19,7 +19,7 @@ from rota.workers.attempts.judge_attempt import judge
 
 from tests.field.relay import Silencer
 from tests.store.stores import MARIADB, POSTGRES, on
-from tests.store.writes.test_writes import ADD, INSERT, Worker
+from tests.store.writes.test_writes import ADD, INSERT, Worker, returns
 from tests.waiting import until, until_async
 
 on_each_way = pytest.mark.parametrize(
@@ -59,7 +59,7 @@ def worker(place, store):
 
 
 async def in_block(ctx, form, *steps):
-    """Executes statements, and calls functions, in one `ctx.transaction()`."""
+    """Executes statements, and calls functions, in one `ctx.transaction()` of a handler that then returns."""
 
     def run(connection):
         for step in steps:
@@ -70,9 +70,11 @@ async def in_block(ctx, form, *steps):
             run(connection)
 
     if form == "sync":
-        return await asyncio.to_thread(sync)
-    async with ctx.transaction() as connection:
-        return await connection.run_sync(run)
+        await asyncio.to_thread(sync)
+    else:
+        async with ctx.transaction() as connection:
+            await connection.run_sync(run)
+    await returns(ctx)
 
 
 def findings(caplog):

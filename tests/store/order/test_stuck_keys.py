@@ -114,20 +114,19 @@ def test_a_key_is_stuck_while_the_rate_of_a_redrive_delays_its_first_job(line):
 
 @on_every_store
 def test_the_status_says_why_each_key_is_stuck(line, monkeypatch):
-    firsts = ["dead", "running", "committed", "retrying", "paused run", "asleep", "alone"]
+    firsts = ["dead", "running", "retrying", "paused run", "asleep", "alone"]
     for n, key in enumerate(firsts):
         line.submit(n, order_key=key)
     line.begin()
     line.end(0, "dead")
-    commit_as_0_6(line, 2)
-    for n in (3, 4, 5):
+    for n in (2, 3, 4):
         line.end(n, "retry", seconds=600.0, redispatch=True)
-    line.client.pause(line.jobs[4])
+    line.client.pause(line.jobs[3])
     line.place.sql(
         f"update {line.table('run')} set claimed_at = retry_at, due_at = retry_at where order_key = 'asleep'"
     )
     line.submit(10, order_key="delayed", when=after("1h"))
-    line.submit(11, order_key="needs", needs=[line.jobs[6]])
+    line.submit(11, order_key="needs", needs=[line.jobs[5]])
     line.submit(12, order_key="paused")
     line.client.pause(line.jobs[12])
     line.submit(13, order_key="paused queue", queue="closed")
@@ -146,11 +145,11 @@ def test_the_status_says_why_each_key_is_stuck(line, monkeypatch):
     assert stuck(line) == at_once
     monkeypatch.setattr(order, "SLOW_SECONDS", 0)
     slow = {each: each for each in ("running", "retrying", "queued", "held")}
-    assert stuck(line) == at_once | slow | {"committed": "running"}
+    assert stuck(line) == at_once | slow
     status = line.client.status()
     texts = {each["order_key"]: order.stuck_text(each) for each in status.stuck_keys if each["why"] == "paused"}
     assert texts == {"paused": "is paused", "paused run": "is paused", "paused queue": "is in the paused queue closed"}
-    assert status.jobs_waiting == len(list(line.client.jobs(state="waiting"))) == 13
+    assert status.jobs_waiting == len(list(line.client.jobs(state="waiting"))) == 12
     assert {each["order_key"]: each["behind"] for each in status.stuck_keys if each["behind"] != 1} == {"dead": 0}
 
 

@@ -11,7 +11,7 @@ from rota.sched.model.dead import DeadFilter, Redrive
 
 from tests.store.steps import test_children
 from tests.store.steps.test_children import DAY, child, children, on_two, settle
-from tests.store.stores import amend, on_every_store
+from tests.store.stores import on_every_store
 
 shop, day = test_children.shop, test_children.day
 
@@ -240,22 +240,6 @@ def test_a_repeated_redrive_does_not_run_a_child_again_through_its_parent(shop, 
         which = DeadFilter(handler=handler, limit=1)
         assert shop.client.run(shop.client.store.redrive(which, Redrive("ann", id="m", delivery=copy)))
     assert finish(shop) == [2, 2]
-
-
-@on_every_store
-@pytest.mark.parametrize("way", ["late child", "below a late child", "below a dead child"])
-def test_the_refund_waits_for_a_handler_of_0_6_that_works_after_its_commit(shop, day, middle, way):
-    shop.failing, house = {2} if "dead" in way else set(), shop.house
-    options = {"when": after(600)} if way == "late child" else {}
-    saga(shop, day.call(1) if options else middle.call(), timeout=None if "dead" in way else 650, **options)
-    settle(shop, 570)
-    house.bed.pass_time(30)
-    (slow,) = house.begin(house.join("worker"), *house.claim(house.join()))
-    house.run(house.store.settle([End(slow.key, slow.fence, "succeeded", result='"2026-01-01"')]))
-    amend(house, slow, "goes_on = true")
-    assert settle(shop, 61) == ["snooze"]
-    amend(house, slow, "goes_on = false")
-    assert finish(shop)[-1] == "refund"
 
 
 @on_every_store
