@@ -1225,7 +1225,7 @@ MUTATIONS = (
         0,
         (Edit("sched/store/common/redrive_rules.py", "(row.revived or row.failed_after_commit)", "row.revived"),),
         (
-            "tests/store/writes/test_handover.py::test_a_run_that_fails_after_its_completion_is_dead_and_nothing_repeats_it[sqlite]",
+            "tests/store/writes/test_handover.py::test_nothing_repeats_a_run_that_a_worker_of_0_6_has_failed_after_its_commit[sqlite]",
         ),
     ),
     # Rule 13: a checkpoint's commit without an answer.
@@ -1548,7 +1548,7 @@ MUTATIONS = (
         (
             Edit(
                 "sched/store/common/changes/__init__.py",
-                "if (done.job or done.runs) and not lacks(store, Needs):",
+                "if done.job or done.runs:",
                 "if False:",
             ),
         ),
@@ -1585,6 +1585,14 @@ MUTATIONS = (
         (f"{CROSSINGS}[500026]",),
     ),
     Mutation(
+        "order-sweep-ignores-goes-on",
+        0,
+        (Edit(POSTGRES_LINES, "and h.goes_on and", "and false and"),),
+        (
+            "tests/store/order/test_stuck_keys.py::test_the_next_job_waits_for_a_handler_of_0_6_that_goes_on_until_its_worker_is_lost",
+        ),
+    ),
+    Mutation(
         "crossing-dead-job-lets-the-next-one-go",
         0,
         (Edit(SQL_LINES, " if each.release_on_dead or each.job_id not in blocks}", "}"),),
@@ -1614,12 +1622,6 @@ MUTATIONS = (
         0,
         (Edit(SQL_LINES, "values(ready_at=t.BEHIND, expires_at=None)", "values(expires_at=None)"),),
         (ON_SQLITE + "test_a_job_that_releases_its_key_at_its_death_is_redriven_to_the_end_of_the_line",),
-    ),
-    Mutation(
-        "order-sweep-ignores-goes-on",
-        0,
-        (Edit(POSTGRES_LINES, "and h.goes_on and", "and false and"),),
-        (CONFORMANCE + "test_the_next_job_waits_for_the_code_after_a_transaction",),
     ),
     Mutation(
         "order-positions-ignore-the-calls",

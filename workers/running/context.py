@@ -11,6 +11,7 @@ from contextlib import contextmanager, nullcontext
 from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from functools import partial
 from numbers import Real
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
@@ -25,7 +26,6 @@ from rota.sched.model.inheritance import INHERITANCE
 from rota.sched.model.job_graph import check_once
 from rota.sched.model.request import REASON_LIMIT, graph, new_job, new_jobs
 from rota.sched.store.common.needs import waiters
-from rota.sched.store.common.needs.submit import keeping_needs
 from rota.sched.store.common.run_receipts import Receipts, signal_once, submit_once
 from rota.sched.store.common.steps import with_signals
 from rota.sched.store.common.submit import in_batches, undone_if_refused
@@ -43,7 +43,7 @@ from rota.workers.commits.transaction import (
     use_checkpoint,
 )
 from rota.workers.running import call_handler
-from rota.workers.running.repeats import Repeats, call_of
+from rota.workers.running.repeats import Repeats, call_of, needs_receipt
 from rota.workers.steps import log, step_calls, step_waits
 from rota.workers.steps.step_failures import StepStoppedError, current_task, handled_here, own_exception
 from rota.workers.steps.step_state import IN_STEP
@@ -191,7 +191,6 @@ class RunContext:
         self._record(writes.of_jobs([job], shared.known))
 
     def add_members(self, items: Iterable[Submittable]) -> None:
-        keeping_needs(self._pools.store)
         shared = graph({**self._attempt.pending.known})
         jobs = self._inheriting(new_jobs, items, shared)
         if len(jobs) > MOST_WRITES:
@@ -287,7 +286,7 @@ class RunContext:
                 return
 
     def _members(self, after: Place | None) -> Transaction[tuple[list[BatchMember], Place | None]]:
-        store, handlers = keeping_needs(self._pools.store), getattr(self.app, "handlers", {})
+        store, handlers = self._pools.store, getattr(self.app, "handlers", {})
         typed = {name: each.returns for name, each in handlers.items() if not each.returns.is_plain}
         return waiters.members(store, self.job_id, after, typed=typed)
 
@@ -300,6 +299,9 @@ class RunContext:
         return self._pools.client_line.take_turn(self._attempt, call, awaited=awaited)
 
     def _record(self, more: Pending) -> None:
+        self._add(more) if self._attempt.block else default.on_commit(self, partial(self._add, more))
+
+    def _add(self, more: Pending) -> None:
         self._join_steps(last=True)
         with TURN:
             self._check_in_time()
@@ -387,7 +389,7 @@ class RunContext:
         self._note_submit(connection)
         self._note_effect(connection)
         self._note_successors(jobs)
-        calls = {job.id: call_of(job) for job in jobs if not (in_block or job.is_idempotent)}
+        calls = {job.id: call_of(job) for job in jobs if not in_block and needs_receipt(job)}
         with self._numbered(store, calls) as receipts:
 
             def request(batch: Sequence[NewJob], **how: bool) -> Transaction[list[JobRef]]:

@@ -1,7 +1,7 @@
 """Keeps a retry from repeating the submits and signals of a handler.
 
 Each leaves a *receipt*: a row among the idempotency keys, which has the id of the job, and lasts while the handler's run
-is live or dead. A store without start signals keeps no receipts.
+is live or dead. The receipt of a cancelled job is void, because a handler may cancel a job and submit it again.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rota.sched.model.job import JobRef, NewJob
 from rota.sched.model.steps import Signalled
 from rota.sched.store.common.submit import all_or_none, submit_jobs
-from rota.sched.store.optional import StartSignals, lacks
 from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -46,21 +46,22 @@ def submit_once(
 ) -> Transaction[list[JobRef]]:
     """Stores all jobs or none, except those that an earlier attempt has stored."""
     submit = all_or_none(submit_jobs(store, jobs, **how))
-    if (
-        receipts is None
-        or lacks(store, StartSignals)
-        or not (ids := [job.id for job in jobs if job.id in receipts.texts])
-    ):
+    if receipts is None or not (ids := [job.id for job in jobs if job.id in receipts.texts]):
         return submit
 
     def steps() -> Steps[list[JobRef]]:
         keys = yield from receipts.keys(store, ids)
         kept = yield from store.keep_receipts(receipts.run, {key: each for each, key in keys.items()}, replace=False)
-        refs = {each: JobRef(kept[key], duplicate=True) for each, key in keys.items() if kept[key] != each}
+        earlier = {each: kept[key] for each, key in keys.items() if kept[key] != each}
+        ended = (yield from store.rows("history", Filter(jobs=[*earlier.values()], limit=None))) if earlier else ()
+        void = {row["job_id"] for row in ended if row["outcome"] == "cancelled"}
+        refs = {each: JobRef(job, duplicate=True) for each, job in earlier.items() if job not in void}
         if new := [job for job in jobs if job.id not in refs]:
             stored = yield from (all_or_none(submit_jobs(store, new, **how)) if refs else submit).steps()
             answers = {job.id: ref for job, ref in zip(new, stored, strict=True)}
-            if others := {keys[each]: ref.id for each, ref in answers.items() if each in keys and ref.id != each}:
+            if others := {
+                keys[each]: ref.id for each, ref in answers.items() if each in keys and ref.id != kept[keys[each]]
+            }:
                 yield from store.keep_receipts(receipts.run, others, replace=True)
             refs |= answers
         return [refs[job.id] for job in jobs]
@@ -70,7 +71,7 @@ def submit_once(
 
 def signal_once(store: Any, send: Transaction[Signalled], receipts: Receipts | None) -> Transaction[Signalled]:
     """Sends a signal, unless an earlier attempt has."""
-    if receipts is None or lacks(store, StartSignals):
+    if receipts is None:
         return send
 
     def steps() -> Steps[Signalled]:
@@ -87,5 +88,4 @@ def signal_once(store: Any, send: Transaction[Signalled], receipts: Receipts | N
 @transaction(pinned=True)
 def start_afresh(store: Any, run: RunKey, fence: int) -> Steps[None]:
     """Makes the receipts of a run so far void."""
-    if not lacks(store, StartSignals):
-        yield from store.keep_receipts(run, {SNOOZE: str(fence)}, replace=True)
+    yield from store.keep_receipts(run, {SNOOZE: str(fence)}, replace=True)
