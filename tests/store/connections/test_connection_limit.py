@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from functools import partial
 from types import SimpleNamespace
@@ -113,6 +114,7 @@ async def test_a_run_waits_for_a_connection_and_the_process_names_the_cause(plac
 @on(POSTGRES)
 @FORMS
 async def test_more_runs_than_connections_take_turns(place, worker, form):
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(8))  # in a worker, each run has its own threads
     worker.pools._size = 8
     runs = worker.begin(8)
     slow = "select pg_sleep(0.1)"
