@@ -50,6 +50,8 @@ def conclude(attempt: Attempt, value: Any, error: BaseException | None, *, await
     """Commits an ended block together with the run's outcome, once the handler and its hooks have ended."""
     if error is not None:
         yield from roll_back(attempt, error, awaited=awaited)
+    elif attempt.steps and not attempt.block and (request := attempt.steps.last_request()):  # else the block makes it
+        yield from attempt.steps.pools.request(attempt, request, awaited=awaited)
     if not (block := attempt.block) or not block.ended or isinstance(error, GeneratorExit):
         return
     if attempt.halt or attempt.crashes:  # the handler may have caught the exception of a halt

@@ -137,7 +137,7 @@ def _concluded(attempt: Attempt, invoke: Callable[[], Any]) -> Any:
         if snoozes := _snoozes(attempt, error):
             snoozes()
         raise
-    if attempt.block:
+    if attempt.block or attempt.steps:
         _conclude(attempt, value, None)
     return value
 
@@ -157,7 +157,7 @@ async def _aconcluded(attempt: Attempt, invoked: Coroutine[Any, Any, Any]) -> An
         if snoozes := _snoozes(attempt, error):
             await to_thread(snoozes)
         raise
-    if attempt.block:
+    if attempt.block or attempt.steps:
         await run_awaited(conclude(attempt, value, None, awaited=True))
     return value
 

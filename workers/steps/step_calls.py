@@ -19,9 +19,7 @@ from rota.sched.base.durations import seconds_between
 from rota.sched.base.errors import NotFound, Refused, ResultLost, Superseded, UsageError
 from rota.sched.handlers.exceptions import CallTimedOut, ChildFailed, NoRetry, UnknownArgument
 from rota.sched.handlers.signature import check_args
-from rota.sched.model.attempts import entry
 from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, Outcome, fingerprints, outcomes_of, places
-from rota.sched.model.edits import Cancel
 from rota.sched.model.job import Call as HandlerCall
 from rota.sched.model.job_graph import check_once
 from rota.sched.model.names import unambiguous
@@ -31,12 +29,11 @@ from rota.sched.model.request import new_jobs
 from rota.sched.model.steps import RUN_LIMIT, Wait
 from rota.sched.model.submission import Submission
 from rota.sched.store.common.children import Calls, decide_call
-from rota.sched.store.common.needs.graph import left_of
 from rota.sched.store.common.older_members import OlderMembers
-from rota.sched.store.transaction import transaction
-from rota.workers.attempts.attempt import FailedStep, Halt
+from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import DETAILS, WITHOUT_RESULT, call_again, off_path, summary_of
 from rota.workers.steps.step_functions import misfit
+from rota.workers.steps.step_parking import AWAIT_SECONDS, STOP_SECONDS
 from rota.workers.steps.step_waits import POLL_SECONDS, deadline, length_of
 
 if TYPE_CHECKING:
@@ -45,16 +42,11 @@ if TYPE_CHECKING:
     from rota.sched.model.job import NewJob
     from rota.sched.model.steps import Step
     from rota.sched.store.common.children import Called
-    from rota.sched.store.transaction import Steps as Statements
     from rota.sched.store.transaction import Work
     from rota.workers.steps.replay.step_order import Call
     from rota.workers.steps.steps import Steps
 
 _OF_CHILD = Policy(child=True)
-STOP_SECONDS, AWAIT_SECONDS = 4.0, 60.0
-"""A failed call checks this often whether its jobs have ended: those that it has cancelled, and at least those that run on."""
-TOGETHER = 100
-"""The most children that one transaction cancels."""
 
 
 class LostResultError(ResultLost, NoRetry):
@@ -186,6 +178,7 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
     attempt, store, pause, ends = steps.attempt, steps.store, POLL_SECONDS[0], None
     call.number = call.row.number if call.row else steps.new_number(call)
     row = steps.row_of(call)._replace(fingerprints=json.dumps(prints))
+    its = f"its call {call.name!r}"
     calls = request(Wait(call.name, call.number, [], length, steps.renews), row, room=RUN_LIMIT - steps.bytes)
     while True:
         yield from steps.line_up(call)
@@ -203,12 +196,16 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
         steps.give_up_turn(call)
         if done.awaited:
             age, rest = seconds_between(done.row.begun_at, done.now), seconds_between(done.now, str(done.row.until))
-            why = f"has {'timed out' if done.late else 'a failed child'}, and job {done.awaited} has not ended yet"
+            why = (
+                f"{its} has {'timed out' if done.late else 'a failed child'}, and job {done.awaited} has not ended yet"
+            )
             rest = STOP_SECONDS if done.late else rest
-            yield from _snooze(steps, call, why, min(max(STOP_SECONDS, age / 4), AWAIT_SECONDS, rest))
+            yield from steps.parking.snooze(call, why, min(max(STOP_SECONDS, age / 4), AWAIT_SECONDS, rest))
             continue
         if done.stop:
-            yield from _stop(steps, call, str(done.row.call_id), "has timed out" if done.late else "has failed")
+            yield from steps.parking.stop(
+                call, str(done.row.call_id), f"{its} has {'timed out' if done.late else 'failed'}"
+            )
             calls = calls._replace(stopped=True)
             continue
         ends = ends or deadline(done.row)
@@ -234,35 +231,6 @@ def _raise(steps: Steps, call: Call, error: ChildFailed) -> Work[None]:
     call.attempts, row = 1, call.row._replace(error=summary_of(error), attempts=1)
     _, (call.row,) = yield from steps.keep(call, steps.keeping([row]))
     yield from steps.raise_in_turn(call, error, FailedStep(call.name, attempts=1, last=True), steps.row_of(call))
-
-
-def _stop(steps: Steps, call: Call, call_id: str, why: str) -> Work[None]:
-    """Cancels the jobs that exist only for a call. Waits for those that are running, because they may yet succeed."""
-    store: Any = steps.store
-    change = Cancel(f"job {steps.attempt.run.key.job_id}", f"its call {call.name!r} {why}", running=True)
-    ended = set[str]()
-
-    @transaction()
-    def cancel(ids: Sequence[str]) -> Statements[list[str]]:
-        over = []
-        for job_id in ids:
-            done = yield from store.cancel(job_id, None, change)
-            over += [] if done.asked or done.running else [job_id]
-        return over
-
-    parts = transaction(reads=True)(left_of)(store, call_id)
-    while ids := [each for each in (yield from steps.ask(call, parts)) if each not in ended]:
-        for n in range(0, len(ids), TOGETHER):
-            ended.update((yield from steps.keep(call, cancel(ids[n : n + TOGETHER]))))
-        if left := min({*ids} - ended, default=None):
-            yield from _snooze(steps, call, f"{why}, and job {left} has not stopped yet", STOP_SECONDS)
-
-
-def _snooze(steps: Steps, call: Call, why: str, seconds: float) -> Work[None]:
-    """Parks a call whose sleep would end at once, because its children have ended or its timeout has passed."""
-    note = entry(steps.attempt.run.attempt, "Snooze", f"its call {call.name!r} {why}", call=call.name)
-    end = steps.attempt.end("snooze", error=note, seconds=seconds)
-    yield from steps.parking.park(call, Halt(end), seconds, steps.tasks_of(call))
 
 
 def _result(name: str, own: Submission | None, outcome: Outcome, *, final: bool = False) -> Any:

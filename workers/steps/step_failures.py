@@ -49,7 +49,7 @@ class Failure:
     """An error or cancellation that a call has raised, or a timer that has fired.
 
     row: the row that makes it an outcome.
-    waits: the call was a wait.
+    waits, children: the call was a wait, and it was a cancelled `ctx.acall`.
     data: the error as JSON, from before the handler could change it.
     task: the task that has got the error.
     ways: that task and those that awaited it then, from the inside out.
@@ -61,6 +61,7 @@ class Failure:
     waits: bool = False
     task: Any = None
     data: dict[str, Any] = field(default_factory=dict)
+    children: bool = False
     ways: list[_Way] = field(init=False)
 
     def __post_init__(self) -> None:

@@ -22,15 +22,12 @@ from rota.workers.steps.step_failures import Failure
 from rota.workers.steps.stored_errors import Packer, is_stand_in, rebuilt
 
 if TYPE_CHECKING:
-    from rota.sched.store.transaction import Work
+    from rota.sched.store.transaction import Transaction, Work
     from rota.workers.steps.replay.step_order import Call
     from rota.workers.steps.step_state import StepState
 
 
-_LEFT = (
-    "run %s has cancelled its call %r and gone on, but that neither stops nor undoes the call's children: in a saga, use "
-    "ctx.acall_all, or the call's own timeout"
-)
+_END = "the end of the handler"
 
 
 def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
@@ -48,6 +45,8 @@ def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
         return
     if call.outcome and not call.settling:
         steps.cancelled_results.append(call.name)
+    if call.children and not call.cancelled:  # the handler has only left it behind, so its children run on
+        return
     only_replayed = call.ties and not call.number
     call.number = call.number or (call.stored.number if call.stored else steps.new_number(call))
     row = steps.row_of(call)._replace(error=None, turn=steps.seen)
@@ -55,7 +54,8 @@ def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
     data = {"after": [steps.number, steps.changes]} | call.notes
     if only_replayed:  # each resume has to reach a cancelled call that names its task (`task_cancels.py`)
         row = row._replace(tasks=None)
-    steps.failures.add(Failure(error, FailedStep(call.name), row, call.signals is not None, call.task, data))
+    waits = call.signals is not None
+    steps.failures.add(Failure(error, FailedStep(call.name), row, waits, call.task, data, call.children))
 
 
 def fired(steps: StepState, label: str) -> Failure:
@@ -89,8 +89,7 @@ def _store_failures(steps: StepState, call: Call) -> Work[None]:
 
     def store() -> Work[None]:
         _, kept = yield from steps.ask(call, steps.keeping(rows, ends=True, cancelled=waits))
-        for row in (row for row in kept if row.is_cancelled and row.call_id):
-            log.warning(_LEFT, steps.attempt.run.key, row.call_of)
+        steps.cancelled_calls.update({row.call_id: row.name for row in kept if row.is_cancelled and row.call_id})
         for each in known:
             each.step = each.step._replace(stored=True, then=call.name)
             steps.failures.unfinished.pop(str(each.step.name), None)
@@ -104,6 +103,19 @@ def _store_failures(steps: StepState, call: Call) -> Work[None]:
     yield from steps.to_the_end(call, store())
     if call.name in waits:
         call.stored = None
+
+
+def last_request(steps: StepState) -> Transaction[Any] | None:
+    """For a handler that has returned right after it has cancelled a call, the request that cancels the children.
+
+    It stores all that has led to the cancel, because the run may yet be resumed.
+    """
+    attempt, known = steps.attempt, steps.failures.pending
+    steps.expected.pop(_END, None)
+    if attempt.halt or attempt.lost or attempt.cancelled or not any(each.children for each in known):
+        return None
+    waits = [str(each.step.name) for each in known if each.waits]
+    return steps.keeping([_packed(each, _END) for each in known], ends=True, cancelled=waits)
 
 
 def _stored_failure(error: BaseException, row: Step) -> Failure:

@@ -16,7 +16,10 @@ from weakref import WeakSet
 
 from rota.sched.handlers.exceptions import NoRetry, NoSignal, Suspend
 from rota.sched.model.attempts import entry
+from rota.sched.model.edits import Cancel
 from rota.sched.model.steps import Step
+from rota.sched.store.common.needs.graph import left_of
+from rota.sched.store.transaction import transaction
 from rota.workers.attempts.attempt import Halt
 from rota.workers.attempts.judge_attempt import sleep, verdict_in
 from rota.workers.commits.transaction import TURN
@@ -30,6 +33,9 @@ from rota.workers.steps.tasks.branches import LOOK_SECONDS
 from rota.workers.steps.tasks.idle_threads import patient_until, thread_works
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.store.transaction import Steps as Statements
     from rota.sched.store.transaction import Work
     from rota.workers.steps.replay.step_order import Call
     from rota.workers.steps.step_state import StepState
@@ -46,6 +52,10 @@ _CUTS_OFF = (
 )
 LOCK_SECONDS, NAP_SECONDS = 1.0, (5.0, 600.0)
 """A run waits this long in the worker for a lock. Then it sleeps, but only for a time in this range, and tries again."""
+STOP_SECONDS, AWAIT_SECONDS = 4.0, 60.0
+"""A failed call checks this often whether its jobs have ended: those that it has cancelled, and at least those that run on."""
+TOGETHER = 100
+"""The most children that one transaction cancels."""
 _MANY, _LOOKS = 20, 200
 """Of more parked calls, only the oldest looks often. The others share this many looks a second, or they would starve the steps."""
 
@@ -117,6 +127,33 @@ class Parking:
             self._parked.pop(call, None)
             del self._due[call]
         raise Suspend
+
+    def stop(self, call: Call, call_id: str, why: str) -> Work[None]:
+        """Cancels the jobs that exist only for a call. Waits for those that are running, because they may yet succeed."""
+        store: Any = self._steps.store
+        change = Cancel(f"job {self._attempt.run.key.job_id}", why, running=True)
+        ended = set[str]()
+
+        @transaction()
+        def cancel(ids: Sequence[str]) -> Statements[list[str]]:
+            over = []
+            for job_id in ids:
+                done = yield from store.cancel(job_id, None, change)
+                over += [] if done.asked or done.running else [job_id]
+            return over
+
+        parts = transaction(reads=True)(left_of)(store, call_id)
+        while ids := [each for each in (yield from self._steps.ask(call, parts)) if each not in ended]:
+            for n in range(0, len(ids), TOGETHER):
+                ended.update((yield from self._steps.keep(call, cancel(ids[n : n + TOGETHER]))))
+            if left := min({*ids} - ended, default=None):
+                yield from self.snooze(call, f"{why}, and job {left} has not stopped yet", STOP_SECONDS)
+
+    def snooze(self, call: Call, why: str, seconds: float) -> Work[None]:
+        """Parks a call whose sleep would end at once, because its children have ended or its timeout has passed."""
+        note = entry(self._attempt.run.attempt, "Snooze", why, call=call.name)
+        end = self._attempt.end("snooze", error=note, seconds=seconds)
+        yield from self.park(call, Halt(end), seconds, self._steps.tasks_of(call))
 
     def _leaves(self, call: Call) -> bool:
         """Lets a call go on, unless the run has just gone to sleep. The sleep relies on its waits being open to wake it."""

@@ -82,6 +82,8 @@ class StepState:
         """The first step or wait that has begun after the job has replaced itself."""
         self.cancelled_results: list[str] = []
         """The steps with a stored result whose calls were cancelled in this attempt."""
+        self.cancelled_calls: dict[str, str] = {}
+        """The names of the cancelled calls whose children may not have stopped yet, by the ids of these calls."""
         self.outrun: set[str] = set()
         """The signals of cancelled waits. They go before new steps, because they could otherwise lose each race."""
         self.to_await: list[tuple[object, Any]] = []

@@ -149,6 +149,8 @@ class Steps(StepState):
             attempt.halt = Halt(attempt.end("dead", str(lost), error=describe(attempt.run.attempt, lost)), lost)
         return step
 
+    last_request = step_outcomes.last_request
+
     def is_last_attempt(self, own: Any) -> bool | None:
         """Answers for a step with its own retries, and for a handler that is handling a step's error. Otherwise None."""
         if own.step is not None:
@@ -238,6 +240,9 @@ class Steps(StepState):
                 if self.successors:
                     yield from self._notice_hand_over(call)
                 yield from step_outcomes.go_on(self, call)
+                for call_id, cancelled in () if call.stored or call.row else self.cancelled_calls.copy().items():
+                    yield from self.parking.stop(call, call_id, f"its call {cancelled!r} was cancelled")
+                    self.cancelled_calls.pop(call_id, None)
                 if call.row and call.row.ended_at:
                     if call.row.error is None:  # it waits until the handler cancels it again
                         yield from self.parking.park(call, None, math.inf, self.tasks_of(call))
@@ -429,6 +434,7 @@ class Steps(StepState):
             for step in sorted(rows, key=lambda step: step.number):
                 if step.call_of and step.checkpoint:
                     self._checkpoints[step.call_of] = step.checkpoint
+            self.cancelled_calls = {row.call_id: row.name for row in rows if row.is_cancelled and row.call_id}
             self._gaps.replay(rows)
             self.added_errors.replay(rows)
             self._lock_order.replay(rows)

@@ -145,7 +145,7 @@ def _forget(store: Any, key: RunKey, names: Sequence[str], step: str | None) -> 
     discarded, rows = [], (yield from store.steps_of(key))
     for row in rows:
         if row.call_id and row.step_name in names:
-            discarded += yield from drop_children(store, row.call_id, key.job_id, cancel=True)
+            discarded += yield from drop_children(store, row.call_id, key.job_id, "a redrive repeats its call")
     yield from store.forget_steps(key, names, give_back=False)
     if unfinished := resumed(rows, step):
         yield from store.write_wait(key, unfinished, renews=False)

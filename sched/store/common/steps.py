@@ -147,8 +147,10 @@ def keep_calls(  # noqa: PLR0913 - one request
             old = row._replace(begun_at=row.begun_at or now, ended_at=ended_at, checkpoint=checkpoint, call_id=call_id)
             old = old if backoff is None else old._replace(until=shifted(now, backoff))
             yield from store.write_wait(key, old, renews=renews)
-            if ends and call_id and old.error:
-                yield from drop_children(store, call_id, key.job_id)
+            if ends and call_id:
+                yield from drop_children(
+                    store, call_id, key.job_id, f"its call {'has failed' if old.error else 'was cancelled'}"
+                )
         kept.append(old)
     if cancelled:
         yield from store.forget_steps(key, cancelled, give_back=True)

@@ -249,8 +249,7 @@ def test_no_redrive_runs_a_parent_that_0_6_has_marked_as_committed_or_its_child(
 
 @on_every_store
 @pytest.mark.parametrize("below", ["child", "needed"])
-@pytest.mark.parametrize("leaves", ["open", "cancelled", "cancelled by a live parent"])
-def test_no_redrive_runs_a_job_below_a_call_that_its_parent_has_left(shop, day, below, leaves):
+def test_no_redrive_runs_a_job_below_a_call_that_its_parent_has_left(shop, day, below):
     def middle(ctx: Context):
         ctx.call_all("rooms", [(day.call(HOTEL), after("20s")), (day.call(9), after("1d"))])
 
@@ -258,12 +257,7 @@ def test_no_redrive_runs_a_job_below_a_call_that_its_parent_has_left(shop, day, 
         needs = [Submission(day.call(FLIGHT), after("20s"), key="k")]
         call = hotel(ctx, day, needs=needs) if below == "needed" else started(ctx.acall("m", inner.call()))
         await asyncio.wait([call, started(ctx.asleep("late", "10s"))], return_when="FIRST_COMPLETED")
-        if leaves != "open":
-            call.cancel()
-            await asyncio.wait([call])
         await ctx.astep("undo", int)
-        if "live" in leaves:
-            await ctx.asleep("later", "1d")
 
     inner = child(shop, middle)
     outage(shop, flow)

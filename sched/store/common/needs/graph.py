@@ -220,10 +220,10 @@ def has_finished_work(store: Any, rows: Sequence[Step]) -> Steps[bool]:
     return False
 
 
-def drop_children(store: Any, call_id: str, parent: str, *, cancel: bool = False) -> Steps[list[RunKey]]:
+def drop_children(store: Any, call_id: str, parent: str, why: str = "its call has failed") -> Steps[list[RunKey]]:
     """Cancels or discards the jobs that exist only for a call whose parent has gone on without them. Returns the discarded runs.
 
-    Such a job would do work that its parent has given up, or has given to a new child in a redrive (`cancel`).
+    Such a job would do work that its parent has given up, or has given to a new child in a redrive.
     A half-done dead job stays, together with the dead jobs below it, because it may owe an undoing.
     """
     states, kept, discarded = (yield from left_of(store, call_id)), set[str](), []
@@ -236,7 +236,6 @@ def drop_children(store: Any, call_id: str, parent: str, *, cancel: bool = False
                 for row in (row for row in rows if row.call_id and not row.ended_at):
                     kept.update((yield from left_of(store, row.call_id, ["dead"])))
     parts = [job for job in states if job not in kept]
-    why = "a redrive repeats its call" if cancel else "its call has failed"
     for n in range(0, len(parts), PORTION):
         runs = yield from store.rows("dead", Filter(jobs=parts[n : n + PORTION], limit=None))
         keys = [RunKey(run["job_id"], run["scheduled_for"]) for run in runs]

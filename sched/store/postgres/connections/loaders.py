@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import psycopg
 from psycopg.adapt import AdaptersMap, Loader
 from psycopg.pq import Format
+from psycopg.types.array import register_all_arrays
 from psycopg.types.json import set_json_dumps, set_json_loads
 
 if TYPE_CHECKING:
@@ -75,6 +76,7 @@ def own_adapters() -> AdaptersMap:
     """
     adapters = AdaptersMap(types=psycopg.postgres.types)
     psycopg.postgres.register_default_adapters(adapters)
+    register_all_arrays(adapters)
     adapters.register_loader(_OID, _UtcLoader)
     set_json_loads(_read_json, adapters)
     set_json_dumps(json.dumps, adapters)
