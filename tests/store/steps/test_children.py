@@ -424,7 +424,7 @@ def test_a_handler_can_be_called_by_its_name(shop, day, name, end):
 def test_async_calls_run_side_by_side_and_race_with_signals(shop, day):
     async def flow(ctx: Context):
         first, rest = await asyncio.gather(ctx.acall("one", day.call(1)), ctx.acall_all("two", [day.call(2)]))
-        tasks = [*map(asyncio.create_task, (ctx.acall("slow", day.call(3), after(60)), ctx.await_for("stop")))]
+        tasks = [*map(asyncio.create_task, (ctx.acall("slow", day.call(3), after(90)), ctx.await_for("stop")))]
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         stopped = tasks[0].cancel()
         await ctx.asleep("rest", 120)
@@ -435,7 +435,7 @@ def test_async_calls_run_side_by_side_and_race_with_signals(shop, day):
     shop.client.signal(job, "stop")
     for _ in range(3):
         settle(shop, 61)
-    assert (shop.client.wait(job, 0), sorted(shop.calls), len(children(shop, job))) == ([1, 2, True], [1, 2, 3], 3)
+    assert (shop.client.wait(job, 0), sorted(shop.calls), len(children(shop, job))) == ([1, 2, True], [1, 2], 3)
 
 
 @on_two

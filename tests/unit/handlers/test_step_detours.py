@@ -380,7 +380,7 @@ def test_a_submit_that_has_rolled_back_does_not_block_the_undoing(start, way):
 
 
 @pytest.mark.parametrize("fails", [False, True])
-def test_the_worker_warns_of_a_child_whose_call_a_failed_task_group_has_cancelled(start, caplog, fails):
+def test_a_failed_task_group_cancels_the_child_of_its_call(start, fails):
     async def flow(ctx: Context):
         try:
             async with asyncio.TaskGroup() as group:
@@ -392,7 +392,7 @@ def test_the_worker_warns_of_a_child_whose_call_a_failed_task_group_has_cancelle
 
     box, _ = start(flow)
     box.advance("1h")
-    assert (outcomes(box)[-1], caplog.text.count("has cancelled its call 'book'")) == ("succeeded", fails)
+    assert (outcomes(box)[-1], [run.outcome for run in box.runs].count("succeeded")) == ("succeeded", 1 if fails else 2)
 
 
 @pytest.mark.parametrize("way", ["raises", "collects", "catches"])
