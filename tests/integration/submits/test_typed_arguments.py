@@ -64,9 +64,9 @@ def test_arguments_from_sql_have_the_annotated_type_or_the_run_is_dead(fleet):
             client.wait(fleet.value(submit, '{"times": "1"}'), BOUND)
 
 
-def test_the_command_line_fails_if_the_result_is_lost(fleet):
-    said = fleet.rota("submit", "repeat", "--args", '{"times": 30000}', "--wait", "60s", code=1)
-    assert "has succeeded, but the result was not stored: it has 90002 bytes" in said
+def test_the_command_line_fails_if_the_result_cannot_be_stored(fleet):
+    said = fleet.rota("submit", "repeat", "--args", '{"times": 400000}', "--wait", "60s", code=1)
+    assert "the result cannot be stored, because it has 1200002 bytes" in said
 
 
 def test_the_command_line_checks_and_submits_text(fleet):
