@@ -28,6 +28,7 @@ class Attempt:
     phase, ownership = "active", "owned"
     began = started = None
     run = SimpleNamespace(key="run", attempt=1, paced=False)
+    lingered = 0.0
     timed_out = attempts_module.Attempt.timed_out
 
     def __init__(self, call, *, is_async=False, timeout=None):
