@@ -157,7 +157,7 @@ def test_an_export_to_stdout_writes_its_summary_to_stderr(store_url, day):
 
 @pytest.mark.tier("core")
 def test_the_days_are_listed_with_the_time_when_each_is_dropped(rota, house, day):
-    house.run(_note(86_400.0 * 14, {}))
+    house.run(_note(86_400.0 * 14, {}, unset=False))
     today, listed = within_a_day(lambda: rota("export", "--list", "--json"))
     first, *_, last = map(json.loads, listed.stdout.splitlines())
     assert first["day"] == day
@@ -177,7 +177,7 @@ def test_an_overdue_day_is_reported_with_the_session_that_blocks_it(rota, house)
         "create table rota.history_20200101 partition of rota.history for values from ('20200101') to ('20200102')"
     )
     assert "history late" not in doctor(rota)  # no scheduler has stored how long it keeps history
-    house.run(_note(86_400.0, {"20200101": "session 4711 (pg_dump)"}))
+    house.run(_note(86_400.0, {"20200101": "session 4711 (pg_dump)"}, unset=False))
     late = {"day": "2020-01-01", "since": "2020-01-03T00:00:00.000000Z", "why": "session 4711 (pg_dump)"}
     view = json.loads(rota("status", "--json").stdout)
     assert view["history"] == {"keep_s": 86_400.0, "oldest": "2020-01-01", "late": [late]}
