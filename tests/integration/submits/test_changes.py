@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from app import effect
 from rota import Client, after, every
 
+RUNNING = "select count(*) from rota.run where state = 'running'"
 PAUSE_KNOWN = """
 select j.scheduled_for < clock_timestamp() - interval '5 s' from rota.job j, rota.queue q, rota.member m
 where j.name = 'often' and q.name = 'demo' and m.kind = 'scheduler' and m.beat_at > q.paused_at + interval '6 s'
@@ -45,7 +46,7 @@ def test_paused_jobs_and_queues_do_not_run_until_they_are_resumed(fleet):
         fleet.db.execute("update rota.job set next_run_at = clock_timestamp() where id = %s", [once.id])
         fleet.until("ticks", lambda: fleet.effects("k") >= 2)
         client.pause("often", reason="enough")
-        fleet.until("the remaining runs to end", lambda: not fleet.value("select count(*) from rota.run"))
+        fleet.until("the running runs to end", lambda: not fleet.value(RUNNING))
         before = fleet.effects("k")
         client.submit(effect.call(key="other"), after(2))
         fleet.until("the job that is not paused", lambda: fleet.effects("other"))
@@ -60,7 +61,7 @@ def test_paused_jobs_and_queues_do_not_run_until_they_are_resumed(fleet):
 
         client.pause_queue("demo", reason="the other side is down")
         fleet.until("the scheduler to read the pause", lambda: fleet.value(PAUSE_KNOWN))
-        fleet.until("the remaining runs to end", lambda: not fleet.value("select count(*) from rota.run"))
+        fleet.until("the running runs to end", lambda: not fleet.value(RUNNING))
         before = fleet.effects("k")
         client.submit(effect.call(key="later"))
         client.trigger("often")

@@ -68,7 +68,7 @@ PUBLIC_MODULES = [
     r"hypothesis\.\w+",
     r"pika\.(adapters\.asyncio_connection|channel|exceptions|frame|spec)",
     r"prometheus_client\.(core|exposition)",
-    r"psycopg\.(abc|adapt|conninfo|errors|pq|pq\.abc|rows|sql|types\.json)",
+    r"psycopg\.(abc|adapt|conninfo|errors|pq|pq\.abc|rows|sql|types\.(array|json))",
     r"pydantic\.(errors|json_schema)",
     r"pydantic_core\.core_schema",
     r"pymysql\.constants(\.\w+)?",

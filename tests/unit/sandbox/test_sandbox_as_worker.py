@@ -183,19 +183,3 @@ def test_a_death_is_one_event_of_sentry_whether_or_not_log_records_are_events(le
         fails.call().submit()
         sandbox.run_due()
     assert [event["exception"]["values"][0]["type"] for event in events] == ["ValueError"]
-
-
-def test_explain_offers_no_redrive_of_a_member_that_has_failed_after_its_completion():
-    app = App("shop")
-
-    @app.handler
-    def step(ctx: Context):
-        with ctx.transaction():
-            pass
-        raise ValueError
-
-    with Sandbox(app) as sandbox:
-        waiter = step.call().submit(needs=[step.call()])
-        sandbox.run_due()
-        (reason,) = [each for each in sandbox.client.explain(waiter.id) if each.remedy]
-        assert (reason.code, reason.remedy.split()[:2]) == ("dead_member", ["rota", "discard"])

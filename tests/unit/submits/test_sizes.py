@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import BaseModel, BeforeValidator, PlainSerializer
-from rota import App, Call, UsageError
+from rota import App, Call, NoRetry, UsageError
 from rota.sched.base.arguments import quoted
 from rota.sched.base.least_size import least_size
 from rota.sched.handlers.signature import by_name
@@ -70,8 +70,9 @@ def give() -> Box: ...
 
 
 def refused_result(returns, value):
-    results.check(returns, value)  # as `ctx.result`, which leaves the size to the end of the run
-    raise UsageError(results.stored(returns, value)[1])
+    with pytest.raises(NoRetry) as refused:
+        results.stored(returns, value)
+    raise UsageError(str(refused.value))
 
 
 WAYS = {

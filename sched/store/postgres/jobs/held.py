@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.ids import RunKey
 from rota.sched.model.limits import JOB
 from rota.sched.model.limits.held import NO_QUEUE
-from rota.sched.store.postgres.fragments import HELD, IDLE, JOB_TO_RUN, SAME_RUN, array, tick
+from rota.sched.store.postgres.fragments import HELD, IDLE, JOB_TO_RUN, PENDING, SAME_RUN, array, tick
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 # This waits for a worker that is beginning a run, and then leaves that run out. Schedulers and workers skip the locked runs.
 LOCK_PENDING = f"""
-select {tick("scheduled_for")} from rota.run where job_id = %(id)s and state <> 'running' order by scheduled_for for update
+select {tick("scheduled_for")} from rota.run where job_id = %(id)s and {PENDING} order by scheduled_for for update
 """
 
 # Turns a run back into a job. The trigger of the event `job.submitted` skips rows whose `changes` is not null, so this
