@@ -37,7 +37,7 @@ def client(fleet, module_store_url):
 def test_the_threads_of_a_handler_submit_to_the_store_of_its_worker(client, handler):
     job = client.submit(Call(handler, {}, "anywhere"), tenant="acme", meta={"n": 1}, retry={"attempts": 1})
     own, from_thread, last = client.wait(job, BOUND)
-    assert [client.wait(own, BOUND), client.wait(from_thread, BOUND), last] == [["acme", {"n": 1}], [None, {}], True]
+    assert [client.wait(own, BOUND), client.wait(from_thread, BOUND), last] == [*[["acme", {"n": 1}]] * 2, True]
 
 
 @pytest.mark.parametrize("handler", ["crash", "unknown"])

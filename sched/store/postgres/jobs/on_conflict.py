@@ -6,7 +6,6 @@ get no further attempt.
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
@@ -173,7 +172,8 @@ def key_holders(ids: Sequence[str], *, lock: bool = False) -> Steps[dict[str, tu
     return {job_id: ((scope, key), holder) for job_id, scope, key, holder in rows}
 
 
-lock_former_keys = partial(key_holders, lock=True)
+def lock_former_keys(ids: Sequence[str]) -> Steps[dict[str, tuple[object, str | None]]]:
+    return key_holders(ids, lock=True)
 
 
 def give_key_back(job_id: str) -> Steps[None]:
