@@ -28,7 +28,7 @@ from rota.sched.model.job import Call, NewJob, OnConflict
 from rota.sched.model.job import Options as Options  # noqa: PLC0414 - other modules import it from here
 from rota.sched.model.job_graph import JobGraph, Known
 from rota.sched.model.order import order_fields
-from rota.sched.model.policy import NO_POLICY, OWN, Policy, given, policy, positive
+from rota.sched.model.policy import NO_POLICY, OWN, Policy, Retry, given, policy, positive
 from rota.sched.model.steps import check_name as check_signal_name
 from rota.sched.model.steps import new_signal
 from rota.sched.model.submission import Submission as Submission  # noqa: PLC0414 - as `Options`
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from datetime import date
 
-    from rota.sched.model.policy import Duration, Retry
+    from rota.sched.model.policy import Duration
     from rota.sched.timing.policies import DstGap, DstOverlap, Overlap
     from rota.sched.timing.schedule import Misfire, When
 
@@ -131,7 +131,11 @@ def new_job(
     job = NewJob(
         new_job_id(), queue, call.handler, args, when, *identity, whole, submitter, on_conflict, call.returns, **order
     )
-    return job._replace(request=request_of(job, own)) if key or name else job
+    if not (key or name):
+        return job
+    if app is None and isinstance(retry := options.get("retry"), Retry):
+        own = replace(own, retry=retry.numbers())  # equal objects make equal requests, as in the hashes of 0.6
+    return job._replace(request=request_of(job, own))
 
 
 def _of_key(options: Options, on_conflict: OnConflict) -> dict[str, Any]:

@@ -14,6 +14,7 @@ from rota.sched.broker.messages import Delivery
 from rota.sched.client import plans, redrive
 from rota.sched.gateway import commands
 from rota.sched.model.job import Call, JobRef, repetition
+from rota.sched.model.policy import Retry
 from rota.sched.model.request import Submission, args_text, new_job, new_jobs
 from rota.sched.store.transaction import Transaction
 from rota.sched.timing.schedule import Once, after, at, cron, every
@@ -303,3 +304,9 @@ def test_a_job_without_options_is_checked_and_built_like_one_with_options():
     for handler, queue in (("a b", "mail"), ("send", "mail\n"), (["send"], "mail"), ("send", None)):
         with pytest.raises(UsageError, match=r"is not a name|has no queue"):
             new_job(Call(handler, {}, queue), Once())
+
+
+def test_a_retry_with_some_numbers_has_the_hash_that_0_6_has_stored():
+    job = new_job(Call("send", {}, "mail"), Once(), key="k", retry=Retry(attempts=3))
+    assert job.request == "636356a05c2ffb61dadfda3395ac7b777e9de07671981abb69cf2ef0da6dbd90"
+    assert job.policy.retry == {"attempts": 3}
