@@ -240,11 +240,6 @@ class NewJob(NamedTuple):
         return list(found.values())
 
     @property
-    def is_idempotent(self) -> bool:
-        """Whether its key, its name or the key of its signal makes a repeated submit a duplicate."""
-        return bool(self.signal.key if self.signal else self.name or (self.key and self.on_conflict == "refuse"))
-
-    @property
     def plain(self) -> bool:
         """Whether the job runs once and has no key, name, members or order key.
 
