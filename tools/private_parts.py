@@ -39,8 +39,8 @@ class Part(NamedTuple):
 PARTS = (
     Part("psycopg._connection_base:BaseConnection", "_num_transactions _prepared",
          "Rota ends a handler's transaction and resets its session in one message. It has to do the driver's bookkeeping itself."),
-    Part("psycopg._preparing:PrepareManager", "clear(self) _names",
-         "After such a rollback, prepared statements may be about tables that are gone. A link runs its prepared statements without a cursor."),
+    Part("psycopg._preparing:PrepareManager", "clear(self)",
+         "After such a rollback, prepared statements may be about tables that are gone."),
     Part("psycopg._cursor_base:BaseCursor", "_adapters",
          "A submit on your connection uses Rota's converters. The public way registers them one by one, for each submit."),
     Part("psycopg.connection:Connection", "wait(self,gen) lock",

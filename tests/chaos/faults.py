@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import clocks
 import pika
+from interrupts import failing_commits, signal_sessions
 from pika.exceptions import AMQPError
 from plan import LEASE, QUEUES, Batch, Job, Silence
 from rota.sched.broker import open_broker
@@ -41,6 +42,10 @@ DOWN = 1.5
 """Longest time between the crash of a server and its restart, in seconds."""
 FULL = 8.0
 """Longest time that the disk of Postgres is full, in seconds."""
+INTERRUPTED = 4.0
+"""Longest time for which statements and commits are interrupted, in seconds."""
+INTERRUPT_EVERY = 0.05
+"""Seconds between two looks for statements to cancel."""
 LONGEST_CUT = 3000
 """Highest number of bytes that a connection still transfers before it is cut."""
 CUT_SECONDS = 1.5
@@ -177,6 +182,18 @@ class Faults:
         ended = "" if self.world.postgres.running else ", and Postgres shut down"
         self.world.postgres.free()
         hit.what = f"filled the disk of Postgres for {FULL * max(0.2, fault.amount):.1f} s{ended}"
+
+    def _interrupt(self, fault: Fault, hit: Hit) -> None:
+        """Single jobs arrive meanwhile, so that the senders repeat their statements until the driver has prepared them."""
+        seconds, count = INTERRUPTED * (0.5 + 0.5 * fault.amount), 0
+        with failing_commits(self.world):
+            self._aim(hit, RUNNING)
+            for n in range(round(seconds / INTERRUPT_EVERY)):
+                key = f"{fault.bait.jobs[0].key}-single-{n}"
+                self._bait(Batch(0.0, "api", (Job(key, "effect", QUEUES[0], {"key": key}),)))
+                self.world.stopping.wait(INTERRUPT_EVERY)
+                count += signal_sessions(self.world)
+        hit.what = f"let commits fail for {seconds:.1f} s, and cancelled or ended {count} sessions at other moments"
 
     def _failover(self, _: Fault, hit: Hit) -> None:
         assert self.world.failovers is not None

@@ -60,6 +60,7 @@ KINDS = {
     "clock_scheduler": Kind("stalls", 2, {"effect": 60}),
     "postgres": Kind("servers", 4, {"careful_effect": 6, **WRITERS}),
     "disk_full": Kind("servers", 2, {"careful_effect": 6, "effect": 6, **WRITERS}),
+    "interrupt": Kind("servers", 4, {"careful_effect": 4, **WRITERS}),
     "broker": Kind("servers", 2, {"careful_effect": 6}, earliest=QUEUES_OLD),
     "cluster": Kind("servers", 6, {"careful_effect": 6}, earliest=QUEUES_OLD),
     "failover": Kind("servers", 4, {"slow_effect": 6, "effect": 6, "written_effect": 3, "awritten_effect": 3}),
@@ -82,7 +83,7 @@ SURVIVED = ("failover", "silence", *LOSING)
 """The kinds that every member has to survive. In a run with no other kind, no job kills its worker, and any restart is a failure."""
 OF_RABBITMQ = ("broker", "cluster", *LOSING)
 """The kinds that do not exist with Postgres alone."""
-OF_ONE_SERVER = ("postgres", "disk_full", "cut", "silence")
+OF_ONE_SERVER = ("postgres", "disk_full", "interrupt", "cut", "silence")
 """The kinds that need a single Postgres, and so do not go with `failover`."""
 
 

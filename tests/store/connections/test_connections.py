@@ -8,9 +8,10 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 
+import psycopg
 import pytest
 import sqlalchemy as sa
 from rota.sched.apps.app import App
@@ -87,6 +88,30 @@ def test_a_request_on_a_closed_connection_connects_again(url, opened):
         assert ask("cancel", job.id).job
         relay.cut()
         assert ask("get", ref.id).id == ref.id
+
+
+FAILING_COMMIT = """
+create sequence public.commits;
+create function public.interrupt() returns trigger language plpgsql as $$
+begin
+  if nextval('public.commits') = 20 then perform {}(pg_backend_pid()), pg_sleep(60); end if;
+  return null;
+end $$;
+create constraint trigger interrupt after insert on rota.job deferrable initially deferred
+for each row execute function public.interrupt()"""
+
+
+@pytest.mark.parametrize("how", ["pg_cancel_backend", "pg_terminate_backend"])
+def test_a_submit_returns_only_a_job_that_has_committed(store_url, opened, how):
+    """By the twentieth submit, the driver has prepared the statement. Its rows arrive before the error of its commit."""
+    answered = set()
+    with psycopg.connect(store_url, autocommit=True) as admin, opened(store_url) as ask:
+        admin.execute(FAILING_COMMIT.format(how))
+        for _ in range(21):
+            with suppress(Unreachable):
+                answered.add(ask("submit", send.call()).id)
+        assert answered == {job for (job,) in admin.execute("select id::text from rota.job")}
+    assert len(answered) >= 20
 
 
 @on_servers

@@ -21,7 +21,6 @@ import re
 import selectors
 import threading
 import time
-from functools import partial
 from typing import Any
 
 import psycopg
@@ -31,8 +30,8 @@ from psycopg.rows import tuple_row
 from rota.sched.base.errors import NotFound, NotMigrated, Refused, RotaError, StoreFault, Unreachable, UsageError
 from rota.sched.base.sockets import Selector
 from rota.sched.store.common.connection_limit import refusal_in, refused
+from rota.sched.store.postgres.connections.cursors import Cursors
 from rota.sched.store.postgres.connections.loaders import own_adapters
-from rota.sched.store.postgres.connections.prepared import Prepared, fetch
 from rota.sched.store.postgres.connections.session import Session
 from rota.sched.store.postgres.connections.waits import AsyncConnection, Connection, DeadlineError, NoAnswerError
 from rota.sched.store.postgres.create_history_days import make_days
@@ -131,7 +130,7 @@ class _Link:
 
     _connection: Any = None
     _session: Session
-    _prepared: Prepared
+    _cursors: Cursors
     _incoming: selectors.BaseSelector
     _used_at = 0.0
     _may_commit = False
@@ -226,7 +225,7 @@ class _Link:
             yield from self._drop()
             self._may_commit = autocommit and txn.again  # such a statement was sent without a test
             return (yield from self._once(txn, deadline))
-        value = yield from driving(self._prepared, txn.steps())
+        value = yield from driving(self._cursors, txn.steps())
         connection.committing = True
         yield connection.execute("rollback" if txn.dry else "commit", prepare=False)
         return value
@@ -244,7 +243,7 @@ class _Link:
         """Runs a transaction without a transaction block."""
         if (choices := self._session.planner_choices(txn)) is not None:
             yield connection.execute(choices, prepare=False)
-        return (yield from driving(self._prepared, txn.steps()))
+        return (yield from driving(self._cursors, txn.steps()))
 
     def _open(self, deadline: float = math.inf) -> Work[Any]:
         """Opens the connection if necessary. Its waits end at `deadline`."""
@@ -257,7 +256,7 @@ class _Link:
                 self._connection.watch.request = ""
                 yield from self._hosts.examine(self._connection)
                 self._session = Session(self._connection, self._purpose)
-                self._prepared, self._incoming = Prepared(self._connection), Selector()
+                self._cursors, self._incoming = Cursors(self._connection), Selector()
                 self._incoming.register(self._connection.fileno(), selectors.EVENT_READ)
                 if (setup := self._session.setup()) is not None:
                     yield self._connection.execute(setup, prepare=False)
@@ -357,12 +356,12 @@ class Link(_Link):
 
 
 def driving[T](connection: Any, steps: Steps[T]) -> Work[T]:
-    """Runs steps on a connection, or on its `Prepared`. The caller begins and ends the transaction."""
-    rows = connection.rows if isinstance(connection, Prepared) else partial(fetch, connection)
+    """Runs steps on a connection, or on its `Cursors`. The caller begins and ends the transaction."""
     try:
         query = next(steps)
         while True:
-            query = steps.send((yield from rows(query)))
+            cursor = yield connection.execute(query.sql, query.params)
+            query = steps.send((yield cursor.fetchall()) if cursor.rownumber is not None else [])
     except StopIteration as done:
         value: T = done.value
         return value

@@ -169,17 +169,13 @@ class _Waiting(psycopg.BaseConnection[Any]):
     def ask(self, statements: bytes) -> Generator[Any, Any, list[PGresult]]:
         """Sends statements in one message. Pass the generator to `wait`.
 
-        Unlike `execute`, this also returns the results before an error.
-        """
-        self.pgconn.send_query(statements)
-        return (yield from self.answers())
-
-    def answers(self) -> Generator[Any, Any, list[PGresult]]:
-        """Receives the results of what has been sent.
+        Unlike `execute`, this also returns the results before an error. The error is always the last result, and that
+        of an implicit commit may follow the rows of its statement.
 
         The driver's own loop releases the GIL twice as often, and each release makes a busy worker switch threads.
         """
         server, results = self.pgconn, list["PGresult"]()
+        server.send_query(statements)
         if unsent := server.flush():
             yield from generators.send(server)  # it may read the answer, too
         try:
