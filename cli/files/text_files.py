@@ -19,6 +19,8 @@ lazy import chardet
 _SAMPLE = 200_000
 """The most bytes by which chardet recognises a file."""
 _UNICODE = ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be")
+_NO_MARKUP = bytes.maketrans(b"<#", b"  ")
+"""chardet would believe a `<meta charset>` or a `# coding:`, although it only describes one value of the file."""
 _UNDECODED = re.compile("[\0\udc00-\udcff]")
 
 
@@ -63,9 +65,8 @@ def lines(file: str, encoding: str | None = None, *, ends: bool = False, strict:
 def _as_text(source: io.BufferedReader, name: str, encoding: str | None) -> io.TextIOWrapper:
     named = _codec(encoding or "utf-8")
     # `peek` returns the bytes that have arrived, and does not wait for more: a program may wait for the answer to a line.
-    found = chardet.detect(
-        source.peek(), include_encodings=("ascii", *_UNICODE), no_match_encoding=None, compat_names=False
-    )
+    sample = source.peek().translate(_NO_MARKUP)
+    found = chardet.detect(sample, include_encodings=("ascii", *_UNICODE), no_match_encoding=None, compat_names=False)
     if (kind := found["mime_type"]) not in {"text/plain", "application/octet-stream"}:
         raise UsageError(f"{name} is not plain text, but {kind}: save it as CSV UTF-8 or as plain text, or unpack it")
     # ASCII at the start says nothing about the rest.

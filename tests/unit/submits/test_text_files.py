@@ -44,6 +44,24 @@ def test_a_file_that_is_plainly_unicode_overrides_the_option(read, codec, option
     assert read("one\ncafé\n".encode(codec), option) == ["one", "café"]
 
 
+@pytest.mark.parametrize("codec", ["utf-8", "utf-16", "cp1252"])
+@pytest.mark.parametrize(
+    "value",
+    [
+        '<html><meta http-equiv="Content-Type" content="text/html; charset=utf-8">',
+        "<meta charset=utf-16>",
+        '<?xml version="1.0" encoding="ISO-8859-1"?>',
+        "# -*- coding: utf-8 -*-",
+        "<!DOCTYPE html><svg/>",
+        "x" * 257 + "ustar",
+        "abc,ftypisom",
+        "\x1b[31mred\x1b[0m ~{ +AGE-",
+    ],
+)
+def test_a_file_is_read_whatever_its_values_say(read, value, codec):
+    assert read(f"{value}\ncafé\n".encode(codec), "cp1252") == [value, "café"]
+
+
 def test_the_option_holds_for_a_file_that_begins_with_much_ascii(read):
     assert read(b"one\n" * 60_000 + "café".encode("cp1252"), "cp1252")[-1] == "café"
 
