@@ -148,14 +148,20 @@ _SETTINGS = {
 def use_own_settings(engine: sa.Engine) -> None:
     """Overrides the defaults of a server or user that would cut, refuse or chain Rota's statements in MariaDB and MySQL.
 
-    It sets only those that differ, because a proxy may stop sharing a session after a SET.
+    It sets only those that differ, because a proxy may stop sharing a session after a SET. It refuses TiDB.
     """
 
     @sa.event.listens_for(engine, "connect", insert=True)
     def set_up(connection: Any, _record: object) -> None:
         with closing(connection.cursor()) as cursor:
             cursor.execute("select version() limit 1")
-            limit = "max_statement_time" if "MariaDB" in cursor.fetchone()[0] else "max_execution_time"
+            (version,) = cursor.fetchone()
+            if "TiDB" in version:
+                raise UsageError(
+                    f"the store is TiDB ({version}), whose SKIP LOCKED takes no lock, so jobs would run twice: "
+                    "use Postgres, MariaDB or MySQL"
+                )
+            limit = "max_statement_time" if "MariaDB" in version else "max_execution_time"
             wanted = {**_SETTINGS, limit: "0"}
             cursor.execute(f"select {', '.join(f'@@{name}' for name in wanted)} limit 1")
             found = dict(zip(wanted, cursor.fetchone(), strict=True))

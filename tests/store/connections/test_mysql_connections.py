@@ -7,7 +7,7 @@ from contextlib import closing, contextmanager
 
 import pytest
 import sqlalchemy as sa
-from rota import Client, RotaError, Unreachable
+from rota import Client, RotaError, Unreachable, UsageError
 from rota.sched.model.job import Call
 from rota.sched.store import open_store
 from rota.sched.store.transaction import Query, Transaction
@@ -150,3 +150,11 @@ def test_an_open_transaction_does_not_keep_a_database_of_the_tests(mariadb_serve
     left_open.invalidate()
     with pytest.raises(sa.exc.OperationalError, match="Unknown database"):
         engine_of(url).connect()
+
+
+def test_tidb_is_refused(tmp_path_factory):
+    for url in serve(tmp_path_factory, "--version=8.0.11-TiDB-v8.5.5"):
+        with closing(open_store(url)) as store, Client(store) as client:
+            for request in (store.migrate, client.status, lambda: client.submit(Call("send", {}, "mail"))):
+                with pytest.raises(UsageError, match=r"is TiDB \(8.0.11-TiDB-v8.5.5\).* use Postgres"):
+                    request()
