@@ -5,6 +5,7 @@ import os
 import re
 import socket
 import sys
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
 from contextvars import copy_context
@@ -15,6 +16,7 @@ from pathlib import Path
 from typing import Any, get_args
 
 import typer
+from rota.cli import id_prefixes
 from rota.cli.options import JSON, MAY_BE_EMPTY, STORE
 from rota.cli.render import output
 from rota.sched.base import user_warnings
@@ -22,7 +24,7 @@ from rota.sched.base.arguments import check_filled, check_storable, quoted
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.client.client import Client
 from rota.sched.member.settings import Settings
-from typer.core import TyperGroup
+from typer.core import TyperCommand, TyperGroup
 
 EXIT_CODES = {
     0: "success",
@@ -80,6 +82,19 @@ class Commands(TyperGroup):
             return answer
 
 
+class Command(TyperCommand):
+    """A command that refuses a second value for an option that takes one. Typer would keep only the last."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        *_, given = self.make_parser(ctx).parse_args([*args])
+        for each, times in Counter(given).items():
+            harmless = each.multiple or (getattr(each, "is_flag", False) and not each.secondary_opts)
+            if times > 1 and not harmless:
+                names = " or ".join([*each.opts, *each.secondary_opts])
+                raise UsageError(f"{names} is given {times} times, but it takes one value: give it once")
+        return super().parse_args(ctx, args)
+
+
 @contextmanager
 def exit_codes() -> Iterator[None]:
     """Exits with the exit code of an exception. With --debug, lets errors through with their traceback."""
@@ -121,7 +136,7 @@ def add_group(name: str, text: str | None) -> typer.Typer:
 
 
 def command(
-    *examples: str, options: Mapping[str, Any] | None = None, group: typer.Typer = app
+    *examples: str, options: Mapping[str, Any] | None = None, group: typer.Typer = app, reads: bool = False
 ) -> Callable[[Callable[..., None]], Callable[..., None]]:
     """Turns a function into a command. The function's docstring is the help text.
 
@@ -129,6 +144,7 @@ def command(
     options: options in addition to the function's own parameters. The function receives them as parameters of the same name, or
         in its `**` parameter.
     group: the group to which the command belongs.
+    reads: the command changes no job, so it takes the start of a job's id without a question.
 
     A function with the parameter `client` gets an open client, and its command has the option --store.
 
@@ -164,6 +180,7 @@ def command(
             path = f"{group.info.name} {line.info_name}".removeprefix("rota ")
             remedy = None if values.get("dry_run") else AFTER_CTRL_C.get(path)
             try:
+                values |= _with_full_ids(line, values, None if reads or values.get("dry_run") else path)
                 with (
                     output.only_json(restore=line.obj != WHOLE_PROCESS) if json else nullcontext() as results,
                     on_ctrl_c(remedy and f"{UNKNOWN}: {remedy}"),
@@ -177,7 +194,7 @@ def command(
         run.__signature__ = Signature(parameters)  # type: ignore[attr-defined]
         run.__annotations__ = {each.name: each.annotation for each in parameters}  # Typer 0.29.5 prefers these
         epilog = "Examples:\n\n\b\n" + "\n".join(f"  {line}" for line in examples)
-        group.command(function.__name__.rstrip("_").replace("_", "-"), epilog=epilog)(run)
+        group.command(function.__name__.rstrip("_").replace("_", "-"), cls=Command, epilog=epilog)(run)
         return function
 
     return add
@@ -205,6 +222,20 @@ def _refuse_empty(line: typer.Context, values: Mapping[str, Any]) -> None:
         what = each.opts[0] if each.param_type_name == "option" else f"the argument {each.metavar or each.name}"
         for word in value if isinstance(value, list | tuple) else [value]:
             check_filled(word, what)
+
+
+def _with_full_ids(line: typer.Context, values: Mapping[str, Any], change: str | None) -> dict[str, Any]:
+    """Returns the options and arguments that name jobs, with the full id for each start of one."""
+
+    def full(target: str) -> str:
+        if not id_prefixes.may_be_prefix(target):
+            return target
+        with client(values.get("store")) as opened:
+            return id_prefixes.completed(opened, target, change)
+
+    named = {each.name for each in line.command.params if each.metavar in id_prefixes.METAVARS}
+    given = {name: value for name, value in values.items() if name in named and value}
+    return {name: full(value) if isinstance(value, str) else [*map(full, value)] for name, value in given.items()}
 
 
 DEV_FOLDER, DEV_FILE = ".rota", "dev.db"

@@ -110,7 +110,9 @@ CLI = """
 `rota` submits and inspects jobs, runs schedulers and workers, and checks the setup. Most commands need only `ROTA_STORE`.
 Options override environment variables, which [settings](settings.md) lists.
 
-- A job is given by its id, by a unique prefix of the id, by its job key, or by the name of its schedule.
+- A job is given by its id, by its job key, or by the name of its schedule.
+- The start of an id is enough if only one job has it. A command that changes the job then asks first, and refuses without a terminal.
+- An option that takes one value is refused if it is given twice.
 - A run is written `JOB@TIME`, as `rota runs` and `rota dead` print it.
 - Durations (`D`) and times (`T`) have [several forms](../explanation/time.md#durations-and-times-as-text), such as `90s` and
   `2026-12-01T09:00:00+01:00`.

@@ -7,7 +7,6 @@ from rota.cli.common import command
 from rota.cli.options import DRY_RUN, RATE, flag
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import Unreachable
-from rota.sched.base.ids import short
 lazy from rota.cli.render import output
 lazy from rota.sched.client.client import Client
 lazy from rota.sched.model.backfill import Backfilled
@@ -63,7 +62,7 @@ def backfill(
 
 
 def _print_counts(result: Backfilled, verb: str, rate: float | None, *, dry_run: bool) -> None:
-    runs, unknown, job = len(result.runs), len(result.gaps) - len(result.runs), short(result.job_id)
+    runs, unknown, job = len(result.runs), len(result.gaps) - len(result.runs), result.job_id
     left = {name: result.left[name] for name in ("succeeded", "alive", "dead", *result.left)} | {"unknown": unknown}
     if output.scripted.get():
         more = {"unfired": result.unfired, "paused": result.paused, "dry_run": dry_run}

@@ -7,7 +7,18 @@ from typing import Any
 
 import typer
 from rota.cli.common import command, still_paused
-from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, count, flag, given_keywords, keywords, several, text
+from rota.cli.options import (
+    DRY_RUN,
+    OF_LIVE_RUNS,
+    REASON,
+    count,
+    flag,
+    given_keywords,
+    keywords,
+    repeated,
+    several,
+    text,
+)
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import RunKey, short
@@ -21,11 +32,11 @@ lazy from rota.sched.model.filters import RUN_FILTERS
 lazy from rota.sched.model.limits.held import is_paused
 lazy from rota.sched.model.names import find_handler
 
-IDS = {"ids": several("ID", "Jobs, by id, unique prefix of the id, or name."), **REASON}
+IDS = {"ids": several("ID", "Jobs, by id, name or job key."), **REASON}
 PAUSE = {
     **IDS,
     "members": flag("--members", "Include the jobs that the named jobs need or have called, at all depths."),
-    "queue": text("A whole queue, including jobs that are submitted later.", "QUEUE"),
+    "queue": repeated("A whole queue, including jobs that are submitted later. Repeatable.", "QUEUE"),
     "handler": text("All current jobs of a handler.", "HANDLER"),
     "tenant": text("All current jobs of a tenant. With --handler, those that have both.", "TENANT"),
 }
@@ -52,11 +63,11 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
 
 @command(
     "rota cancel nightly-refresh",
-    "rota cancel 0199c1d2-7b31-7c0e --running --reason 'wrong customer'",
+    "rota cancel invoice-7 --running --reason 'wrong customer'",
     "rota cancel report-7 --members",
     "rota cancel --handler send_invoice --arg customer_id=7 --dry-run",
     options={
-        "ids": several("ID", "Jobs, by id, unique prefix of the id, or name, or runs as JOB@TIME."),
+        "ids": several("ID", "Jobs, by id, name or job key, or runs as JOB@TIME."),
         **REASON,
         "running": flag("--running", "Also ask running attempts to stop."),
         "members": flag("--members", "Also cancel the jobs that the named jobs need or have called, at all depths."),
@@ -171,7 +182,7 @@ def resume(client: Client, **which: Any) -> None:
 
 
 def _pause_or_resume(
-    verb: str, client: Client, ids: list[str] | None, queue: str | None, reason: str | None, **which: Any
+    verb: str, client: Client, ids: list[str] | None, queue: list[str] | None, reason: str | None, **which: Any
 ) -> None:
     members = which.pop("members")
     filters = given_keywords(which)
@@ -181,8 +192,9 @@ def _pause_or_resume(
         raise UsageError(f"--members is for jobs that you name: give their ids, as in `rota {verb} JOB --members`")
     pausing = verb == "pause"
     job, whole = (client.pause, client.pause_queue) if pausing else (client.resume, client.resume_queue)
-    if queue is not None:
-        _each([f"queue {queue}"], lambda _: _pause_result(whole(queue, reason=reason)))
+    if queue:
+        named = {f"queue {name}": name for name in queue}
+        _each(named, lambda target: _pause_result(whole(named[target], reason=reason)))
         return
 
     def one(target: str) -> tuple[dict[str, Any], str]:
@@ -203,7 +215,7 @@ def _of_members(client: Client, done: PauseResult, verb: str) -> str:
     """Says what has happened to the members of a job (the jobs that it needs or has called), or that they were left alone."""
     if done.members is not None:
         return f"; {count_text(done.members, 'member')} {verb}d"
-    remedy = f"`rota {verb} {short(done.id)} --members` {verb}s them"
+    remedy = f"`rota {verb} {done.id} --members` {verb}s them"
     view = client.get(done.id)
     groups = [each for each in (view.needs, *(step.get("children") for step in view.steps)) if each]
     if done.paused:
@@ -283,7 +295,7 @@ def _start_of_extra_run(client: Client, key: RunKey) -> str:
 
 @command(
     "rota retry invoice-7",
-    "rota retry 0199c1d2-7b31-7c0e@2026-11-30T02:00:00.000000Z",
+    "rota retry nightly-refresh@2026-11-30T02:00:00.000000Z",
     options={"runs": several("RUN", "Runs as JOB@TIME. A job stands for all its retrying runs.")},
 )
 def retry(runs: list[str] | None, client: Client) -> None:

@@ -3,7 +3,7 @@
 The console is served, too, if the extra `web` is installed.
 
 Without ROTA_STORE, the jobs are in the SQLite file that the app names, or else in one in the folder `.rota`. Without ROTA_BROKER, the
-messages are in this process. If the process is killed, the next start recovers its runs.
+messages are in the store on Postgres, and otherwise in this process. If the process is killed, the next start recovers its runs.
 """
 
 import asyncio
@@ -42,6 +42,7 @@ from rota.sched.store import open_store
 from rota.workers.hosted.reports import REPORTS
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.apps.load_app import load_app
+lazy from rota.sched.broker.choice import STORE as IN_STORE
 lazy from rota.sched.store.protocol import Store
 lazy from rota.workers.runtime import event_loop
 lazy from rota.workers.service import Worker, queue_weights
@@ -57,7 +58,10 @@ AGAIN = "ROTA_DEV_AGAIN"
         "app": argument("APP", "The app: a file or MODULE:app. Default: ROTA_APP."),
         **QUEUES,
         "store": text("The store. Default: ROTA_STORE, the SQLite file of App(store=...), or one in .rota.", "URL"),
-        "broker": text("The broker. Default: ROTA_BROKER, or one inside this process.", "URL"),
+        "broker": text(
+            "The broker. Default: ROTA_BROKER, or else the store on Postgres, and elsewhere one inside this process.",
+            "URL",
+        ),
         "namespace": BROKER["namespace"],
         "concurrency": text("Maximum number of concurrent runs. Default: 16, or Celery's own.", "N"),
         "log_level": text(
@@ -101,13 +105,13 @@ def _load_and_run(found: Settings, options: dict[str, Any], prepare: Callable[[]
         traceback.print_exception(_in_app(error.__cause__ or error), chain=False)
         output.complain("waiting for a change to the code")
         return asyncio.run(next_change(changes))
-    settings = replace(found, store=found.store or _store_of(loaded), broker=found.broker or LOCAL)
+    settings = replace(found, store=found.store or _store_of(loaded)).with_broker(LOCAL)
     try:
         if launch := next((each.launch for each in loaded.apps if each.launch), None):
             from rota.workers.hosted.host import SHARED_FILES, Start  # noqa: PLC0415
 
             with closing(open_store(settings.store)) as store:
-                store.migrate()
+                _migrate(store)
             results = output.stdout().fileno() if output.scripted.get() else None
             SHARED_FILES[:] = [changes] if results is None else [changes, results]
             main = partial(_run_in_bridge, changes, results)
@@ -160,11 +164,17 @@ async def _run_in_bridge(changes: int, results: int | None, *members: Any) -> st
     return await _run(changes, *members)
 
 
+def _migrate(store: Any) -> None:
+    store.migrate()
+    if done := store.keep_users_tables():
+        output.complain(done)
+
+
 async def _run(changes: int, settings: Settings, app: App, worker: Worker, stop: asyncio.Event) -> str | None:
     """Runs the scheduler and the worker until `stop` is set, or until the code changes. Returns the changed file."""
     default.use_store(settings.store)
     store = open_store(settings.store)
-    store.migrate()
+    _migrate(store)
     with closing(store), alone(store):
         link = store.async_link("dev")
         if settings.broker.startswith(LOCAL):
@@ -223,7 +233,8 @@ def _introduction(settings: Settings, app: App, store: Store, place: socket.sock
     example = "HANDLER" if handler is None else handler.name
     if handler is not None and (names := handler.schema.get("required")):
         example += f" --args '{{{', '.join(f'{json.dumps(name)}: ...' for name in names)}}}'"
-    messages = "stay in this process" if settings.broker.startswith(LOCAL) else "go through ROTA_BROKER"
+    elsewhere = "are there, too" if settings.broker == IN_STORE else "go through ROTA_BROKER"
+    messages = "stay in this process" if settings.broker.startswith(LOCAL) else elsewhere
     return f"""{settings.app} runs with {count_text(len(app.handlers), "handler")}. Ctrl+C stops it.
 Jobs are in {store.masked_url}, and messages {messages}.
 

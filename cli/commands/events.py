@@ -90,6 +90,7 @@ def events(
 async def _follow(keys: Sequence[str], warning: str, **links: Any) -> None:
     """Prints events until the process is interrupted. First prints the warning, if there is one."""
     settings = common.settings("broker", **links)
+    need_amqp(settings.broker, "events")
     consumer = Consumer(settings.broker, "rota events", namespace=settings.namespace)
     received: asyncio.Queue[Delivery] = asyncio.Queue()
     await consumer.start(10)

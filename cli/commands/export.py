@@ -39,6 +39,7 @@ lazy from rota.sched.store.views import Row
         "days": flag("--list", "List the available days with their sizes, and when each will be deleted."),
         "force": flag("--force", "Replace an existing file."),
     },
+    reads=True,
 )
 def export(client: Client, day: str | None, out: str | None, *, days: bool, force: bool, **which: Any) -> None:
     """Export a day of history to a file.

@@ -29,6 +29,7 @@ LIMIT = {"limit": count(f"List at most this many entries. Default: {SHOWN}.")}
         ),
         "schedules": flag("--schedules", "Only schedules, without the jobs that run once."),
     },
+    reads=True,
 )
 def jobs(client: Client, limit: int | None, *, schedules: bool, **which: Any) -> None:
     """List scheduled jobs.
@@ -55,6 +56,7 @@ def jobs(client: Client, limit: int | None, *, schedules: bool, **which: Any) ->
         "state": text("Only runs in this state: waiting, running, retrying, sleeping or held, or an outcome.", "STATE"),
         "history": flag("--history", "List ended runs, except dead ones, instead of live runs."),
     },
+    reads=True,
 )
 def runs(client: Client, limit: int | None, *, history: bool, **which: Any) -> None:
     """List live runs, or ended ones with --history.
@@ -71,6 +73,7 @@ def runs(client: Client, limit: int | None, *, history: bool, **which: Any) -> N
     "rota dead --error timeout --since 2h --json",
     "rota dead --causes",
     options={**OF_RUNS, **LIMIT, "causes": flag("--causes", "Group the latest dead runs by cause.")},
+    reads=True,
 )
 def dead(client: Client, limit: int | None, *, causes: bool, **which: Any) -> None:
     """List dead runs, which have failed for good.

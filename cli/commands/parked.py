@@ -15,12 +15,14 @@ from rota.sched.base.masks import mask_text
 lazy from rota.cli.render import output
 lazy from rota.cli.render.output import Columns
 lazy from rota.sched.broker import open_broker, parked
+lazy from rota.sched.broker.choice import STORE as IN_STORE
+lazy from rota.sched.broker.choice import STORE_NAME
 lazy from rota.sched.broker.parked import Parked
 lazy from rota.sched.broker.protocol import Publisher
 
 group = add_group("parked", "List, replay or drop messages that Rota could not use.")
 CHOSEN = {
-    "ids": several("ID", "Messages, by the id that `rota parked list` prints."),
+    "ids": several("MESSAGE", "Messages, by the id that `rota parked list` prints."),
     "reason": text("Only messages with this text in their reason.", "TEXT"),
     "everything": flag("--all", "Select all parked messages."),
     **BROKER,
@@ -120,6 +122,8 @@ async def _messages(
 ) -> AsyncIterator[tuple[Publisher, AsyncIterator[tuple[Parked, Callable[[], None]]]]]:
     """Opens a connection. Returns it with the parked messages, each with a function that removes it."""
     settings = common.settings("broker", **links)
+    if settings.broker == IN_STORE:
+        _refuse_other_broker(links["store"])
     publisher = open_broker(settings.broker, settings.namespace, store=settings.store).publisher("rota parked")
     await publisher.start(10)
     try:
@@ -127,3 +131,13 @@ async def _messages(
             yield publisher, messages
     finally:
         await publisher.close()
+
+
+def _refuse_other_broker(store: str | None) -> None:
+    """Raises UsageError if messages are parked in RabbitMQ. An empty list from the store would hide them."""
+    with common.client(store) as client:
+        status = client.status()
+    if status.broker not in {None, STORE_NAME} and any(each["state"] == "live" for each in status.members):
+        raise UsageError(
+            f"the schedulers and workers use {status.broker}: set ROTA_BROKER or give --broker with its URL"
+        )

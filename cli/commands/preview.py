@@ -37,7 +37,7 @@ lazy from rota.sched.timing.zones import instant_in, zone, zone_source
         "every": text("Preview this interval instead of a cron expression.", "D"),
         **{name: DEFINITION[name] for name in ("tz", "dst_gap", "dst_overlap", "start", "end", "exclude", "max_runs")},
         "jitter": text("Also print the due times with this jitter. Needs --job.", "D"),
-        "job": text("The full id of the job for --jitter.", "ID"),
+        "job": text("The full id of the job for --jitter.", "UUID"),
         "around_dst": flag("--around-dst", "Compare the policies at the next two clock changes of the time zone."),
         "outage": text("Compare the misfire policies after an outage of this length.", "D"),
         **{name: DEFINITION[name] for name in ("catchup_window", "catchup_limit", "grace")},

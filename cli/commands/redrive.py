@@ -26,7 +26,6 @@ from rota.cli.options import (
     json_args,
     keywords,
     new_values,
-    repeated,
     several,
     text,
 )
@@ -60,7 +59,7 @@ FEW_JOBS = 100
 
 
 @command(
-    "rota redrive 0199c1d2-7b31-7c0e@2026-11-30T02:00:00.000000Z",
+    "rota redrive nightly-refresh@2026-11-30T02:00:00.000000Z",
     "rota redrive invoice-7",
     "rota redrive refund-7 --from-step pay",
     "rota redrive --members-of report-7",
@@ -71,7 +70,7 @@ FEW_JOBS = 100
         **RATE,
         "args": text("Replace all arguments of the runs with this JSON object.", "JSON", callback=json_args),
         "set_arg": NEW_ARG,
-        "from_step": repeated(
+        "from_step": text(
             "Repeat this step and those that began after its end. Default: keep all finished steps.", "NAME"
         ),
         "still_wanted": flag(
@@ -94,16 +93,11 @@ def redrive(
     Name the runs, or select them with filters. The runs get a fresh set of attempts, and keep their recorded errors.
     """
     pairs = split_pairs(which.pop("set_arg") or (), "--set-arg")
-    (from_step, *others), which = which.pop("from_step") or [None], keywords(which)
-    if {*others} - {from_step}:
-        raise UsageError(
-            f"--from-step names {from_step!r} and {others[-1]!r}, but a redrive starts from one step: "
-            "name the earlier one, or a step before both if they ran at the same time"
-        )
+    from_step, which = which.pop("from_step"), keywords(which)
     some = None
     if pairs or args:
         args, some = _read_for(client, _selected(client, runs or [], which), args, pairs)
-    which |= {"args": args, "set_arg": some, "per_second": rate, "from_step": from_step, "still_wanted": still_wanted}
+    which |= {"args": args, "set_arg": some, "per_second": rate, "still_wanted": still_wanted}
     _carry_out(client.redrive, "redriven", runs or [], **which)
 
 

@@ -22,7 +22,6 @@ from rota.cli.one_process import LOCAL, alone, recover
 from rota.cli.options import flag, several, text
 from rota.cli.render import output
 from rota.sched.base.errors import UsageError
-from rota.sched.broker.choice import STORE
 from rota.sched.client import default
 from rota.sched.client.client import AsyncClient
 from rota.sched.member.lifecycle import stop_on_signals, until, until_all_end, until_first
@@ -44,7 +43,6 @@ lazy from rota.workers.service import Worker, queue_weights, refuse_green_thread
         "migrate": flag("--migrate", "Create or update the store's schema first."),
         **members.WORKER,
         "store": text("The store. Default: ROTA_STORE, or that of App(store=...).", "URL"),
-        "broker": text("The broker: a URL of RabbitMQ. Default: ROTA_BROKER, or else the store.", "URL"),
     },
 )
 def run(app: list[str] | None, queue: list[str] | None, **options: Any) -> None:
@@ -64,10 +62,7 @@ def run_app(*, migrate: bool, on_start: Callable[[], object] = int, **options: A
     app, chosen = members.load(settings), settings.chosen(os.environ, options)
     if "store" not in chosen:
         settings = replace(settings, store=default.store_of(app)).need("store")
-    if not settings.broker:
-        settings = replace(
-            settings, broker=STORE if open_store(settings.store).masked_url.startswith("postgres") else LOCAL
-        )
+    settings = settings.with_broker(LOCAL)
     if migrate:
         members.migrate(settings.store, sql=False)
     prepare = partial(members.prepare_process, settings.log_level, as_json=output.scripted.get())

@@ -14,7 +14,7 @@ from rota.cli.common import command, need_unix
 from rota.cli.options import BROKER, STORE, flag, repeated, several, text
 from rota.cli.render import output
 from rota.sched.base import user_warnings
-from rota.sched.base.errors import NotMigrated
+from rota.sched.base.errors import NotMigrated, UsageError
 from rota.sched.member.lifecycle import enable_own_loggers, hide_environment
 from rota.sched.store import open_store
 lazy from rota.sched.apps.app import App
@@ -58,7 +58,7 @@ WORKER = {
 @command("rota config", "rota config --json", options={**STORE, **BROKER})
 def config(**links: Any) -> None:
     """Print the effective settings, without passwords."""
-    value = common.settings(**links).to_json()
+    value = common.settings(**links).with_broker().to_json()
     output.report(value)
     cells = ((name, f"ROTA_{name.upper()}", each if each != [] else None) for name, each in value.items())
     output.table(["SETTING", "VARIABLE", "VALUE"], cells, "nothing")
@@ -82,6 +82,8 @@ def migrate(store: str | None, *, sql: bool) -> None:
         with _moving_old_commands(opened, store):
             version, url = opened.migrate(), opened.masked_url
         output.report({"store": url, "version": version}, f"{url} is at version {version}")
+        if done := opened.keep_users_tables():
+            output.complain(done)
         for warning in opened.side_effects():
             output.complain(f"warning: {warning.text}: {warning.remedy}")
 
@@ -95,7 +97,11 @@ def _moving_old_commands(store: Store, url: str | None) -> Iterator[None]:
             link.run(store.identity())
     except NotMigrated as error:
         schema = error.schema
-    settings = common.settings("broker", store=url) if schema == "0007" else None
+    settings = common.settings(store=url) if schema == "0007" else None
+    if settings is not None and not settings.broker:
+        raise UsageError(
+            "no broker: a store with schema 0007 may have commands in RabbitMQ, so set ROTA_BROKER to its URL"
+        )
     yield
     if settings is not None:
         asyncio.run(_move_old_commands(settings))

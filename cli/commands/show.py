@@ -15,13 +15,11 @@ lazy from rota.sched.model.waits import with_waits_for
 
 Target = Annotated[
     str,
-    typer.Argument(
-        metavar="ID", help="The job's id, a unique prefix of the id, its name or job key, or a run as JOB@TIME."
-    ),
+    typer.Argument(metavar="ID", help="The job's id, its name or job key, or a run as JOB@TIME."),
 ]
 
 
-@command("rota show 0199c1d2-7b31-7c0e", "rota show nightly-refresh --json")
+@command("rota show 0199c1d2-7b31-7c0e", "rota show nightly-refresh --json", reads=True)
 def show(client: Client, job: Target) -> None:
     """Show a job with its runs.
 
@@ -38,7 +36,7 @@ def show(client: Client, job: Target) -> None:
     output.report(view.to_json(), *rows.job_lines(for_people, handlers, reasons))
 
 
-@command("rota explain nightly-refresh", "rota explain invoice-7 --json | jq -r .code")
+@command("rota explain nightly-refresh", "rota explain invoice-7 --json | jq -r .code", reads=True)
 def explain(client: Client, job: Target) -> None:
     """Explain why a job has not run.
 
@@ -61,9 +59,10 @@ def explain(client: Client, job: Target) -> None:
         "state": text("Only members in this state, such as running, succeeded or dead.", "STATE"),
         "deep": flag("--deep", "Include nested members at all depths, as `rota show` counts them."),
     },
+    reads=True,
 )
 def members(
-    job: Annotated[str, typer.Argument(metavar="ID", help="The job's id, a unique prefix of the id, or its job key.")],
+    job: Annotated[str, typer.Argument(metavar="ID", help="The job's id or its job key.")],
     state: str | None,
     client: Client,
     *,

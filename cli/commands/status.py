@@ -35,6 +35,7 @@ def status(client: Client) -> None:
         **STORE,
         "broker": text("A broker URL to show in the title. The command does not connect to it.", "URL"),
     },
+    reads=True,
 )
 def top(
     interval: Annotated[
@@ -65,6 +66,7 @@ def top(
     "rota load",
     "rota load --queue mail --jitter 10m --json",
     options={**OF_JOBS, "limit": count("Read at most this many schedules, soonest first. Default: all.")},
+    reads=True,
 )
 def load(
     client: Client,

@@ -239,10 +239,10 @@ def _described(ref: JobRef) -> dict[str, Any]:
 @command(
     "rota update nightly-refresh --cron '0 3 * * *' --tz Europe/Rome --version 2 --reason 'quieter there'",
     "rota update nightly-refresh --misfire run_all --catchup-limit 10 --jitter none",
-    "rota update 0199c1d2-7b31-7c0e --at 2026-12-01T10:00:00+01:00",
+    "rota update invoice-7 --at 2026-12-01T10:00:00+01:00",
     "rota update nightly-refresh --queue reports --arg days=7",
     options={
-        "job": argument("ID", "The job's id, a unique prefix of the id, its name or its job key."),
+        "job": argument("ID", "The job's id, its name or its job key."),
         **DEFINITION,
         "name": text("The job's name, instead of ID.", "NAME"),
         "args": text("Replace all arguments with this JSON object.", "JSON", callback=json_args),
@@ -262,7 +262,7 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
     """
     target = job or name
     if target is None or (job and name):
-        raise UsageError("give one job: its id, a unique prefix of the id, its name or its job key")
+        raise UsageError("give one job: its id, its name or its job key")
     change = {option: definition.pop(option) for option in ("args", "version", "run_now", "reason")}
     if (pairs := split_pairs(definition.pop("arg") or (), "--arg")) or change["args"]:
         view, known = client.get(target), client.run(client.store.handlers())

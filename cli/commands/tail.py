@@ -11,7 +11,7 @@ lazy from rota.sched.client.client import Client
 lazy from rota.sched.model.streams import StreamItem
 
 
-@command("rota tail answer-7", "rota tail answer-7 --text", "rota tail answer-7 --after 120 --json")
+@command("rota tail answer-7", "rota tail answer-7 --text", "rota tail answer-7 --after 120 --json", reads=True)
 def tail(
     job: Annotated[str, typer.Argument(metavar="JOB", help="The job, by id, name or job key, or a run as JOB@TIME.")],
     client: Client,

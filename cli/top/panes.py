@@ -68,7 +68,7 @@ PANES = (
             ("STATE", 0, rows.listed_state),
         ],
         {"p": "pause", "t": "trigger", "c": "cancel"},
-        lambda job: {"id": job["name"] or short(job["id"])},
+        lambda job: {"id": job["name"] or job["id"]},
     ),
     Pane(
         "Runs",

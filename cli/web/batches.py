@@ -75,7 +75,7 @@ async def members(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
     else:
         page = await _all(client, call or job, after)
     deep = ["--deep"] * (needs["members"] > needs["direct"]["members"])
-    command = shlex.join(["rota", "members", short(job), *[f"--state={state}", *deep] * bool(state)])
+    command = shlex.join(["rota", "members", job, *[f"--state={state}", *deep] * bool(state)])
     return {"batch": await _shown(client, job, needs, page, call), "command": command}
 
 

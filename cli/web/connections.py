@@ -18,6 +18,7 @@ from rota.sched.client.explain import examining
 from rota.sched.client.redrive import judging
 from rota.sched.model.backfill import Backfill, Backfilled
 from rota.sched.model.streams import Place
+from rota.sched.store.common.find_job import job_by_prefix
 from rota.sched.store.transaction import transaction
 from rota.sched.store.views import Filter, JobView, Row
 lazy from rota.sched.client.explain.reasons import Reason
@@ -46,15 +47,22 @@ class Reader(AsyncClient):
         return (yield from judging(self.store, [dict(run) for run in runs]))
 
     @request
-    def job_of_key(self, order_key: str) -> Plan[str | None]:
-        """The id of the first job of an order key, or else of the key's job that has ended last."""
-        if not order_key.isprintable():
+    def search(self, text: str) -> Plan[str | None]:
+        """The job or run that a person means by a text that names none exactly.
+
+        The text can be the start of an id. For an order key, this is its first job, or else its job that has ended last.
+        """
+        if not text.isprintable():
             return None
-        firsts = yield transaction(reads=True)(self.store.first_jobs)([order_key])
+        firsts = yield transaction(reads=True)(self.store.first_jobs)([text])
         if firsts and firsts[0].job_id:
             return str(firsts[0].job_id)
-        past = yield self.store.find("history", Filter(order_key=order_key, recent=True, limit=1))
-        return next((run["job_id"] for run in past.rows), None)
+        past = yield self.store.find("history", Filter(order_key=text, recent=True, limit=1))
+        if past.rows:
+            return str(past.rows[0]["job_id"])
+        prefix, at, tick = text.partition("@")
+        job_id = yield job_by_prefix(self.store, prefix)
+        return job_id and f"{job_id}{at}{tick}"
 
     @request
     def latest_values(self, run: Mapping[str, Any], most: int) -> Plan[tuple[list[Any], bool]]:

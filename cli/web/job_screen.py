@@ -87,7 +87,7 @@ async def job(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
     try:
         view, reasons = await client.examine(target, status)
     except NotFound, Refused, UsageError:
-        if not (target := await client.job_of_key(target) or ""):
+        if not (target := await client.search(target) or ""):
             raise
         view, reasons = await client.examine(target, status)
     runs = [*view.runs, *view.dead, *view.history]

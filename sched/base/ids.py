@@ -65,7 +65,7 @@ def partition_of(job_id: str) -> int:
 
 
 def short(job_id: str) -> str:
-    """Returns the first 16 digits of a job id, which the command line prints and accepts."""
+    """Returns the first 16 digits of a job id, for lists. A command that Rota suggests has the full id."""
     return job_id[:18]
 
 
@@ -133,6 +133,4 @@ def key_or_run(text: str) -> bool:
 def check_target(text: str) -> None:
     """Raises UsageError for a value that can be neither a job nor a run. A key has up to 200 characters of any kind."""
     if not isinstance(text, str) or len(text) > 250 or not text.strip() or re.search("[\0\ud800-\udfff]", text):
-        raise UsageError(
-            f"{quoted(text)} is not a job: give its id, the beginning of its id, its name, its job key, or JOB@SCHEDULED_FOR"
-        )
+        raise UsageError(f"{quoted(text)} is not a job: give its id, its name, its job key, or JOB@SCHEDULED_FOR")

@@ -33,7 +33,7 @@ class ReadMethods(Base):
         """Returns a job with its live and dead runs, and its latest 20 ended ones.
 
         Args:
-            target: the result of `submit`, the job's id, a unique prefix of the id, its name or its job key. `JOB@TIME` returns only that run.
+            target: the result of `submit`, the job's id, its name or its job key. `JOB@TIME` returns only that run.
 
         Raises:
             NotFound: the job does not exist.
@@ -65,7 +65,7 @@ class ReadMethods(Base):
             recent: search only about 20,000 rows, usually the latest, to save time in a large store.
                 It is ignored with `job`. On Postgres, `jobs` also ignores it with `order_key`.
             queue, handler, tenant, order_key: only jobs with these values.
-            job: only this job, by id, unique prefix of the id, name or job key.
+            job: only this job, by id, name or job key.
             arg: only jobs with these arguments, by name. They are compared as text, so "7" finds the number 7, too.
             since, until: only jobs that were submitted in this period.
 
@@ -227,7 +227,7 @@ class ReadMethods(Base):
         if there is one.
 
         Args:
-            target: the result of `submit`, the job's id, a unique prefix of the id, its name or its job key. `JOB@TIME` explains only that run.
+            target: the result of `submit`, the job's id, its name or its job key. `JOB@TIME` explains only that run.
 
         Raises:
             NotFound: the job does not exist. A full id always gets an explanation.

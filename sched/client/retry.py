@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from rota.sched.base.errors import Refused
-from rota.sched.base.ids import RunKey, short
+from rota.sched.base.ids import RunKey
 from rota.sched.client import plans
 from rota.sched.client.redrive import judging
 from rota.sched.client.show import naming
@@ -21,7 +21,7 @@ def retrying(store: Store, target: str | RunKey) -> Plan[list[RunKey]]:
     """
     job, tick = yield from naming(store, str(target) if isinstance(target, RunKey) else target)
     view: JobView = yield store.show(job, tick, 1)
-    name = f"{short(view.id)}@{tick}" if tick else short(view.id)
+    name = f"{view.id}@{tick}" if tick else view.id
     begun = {run["scheduled_for"]: run["begun_at"] for run in view.runs if run["state"] == "retrying"}
     if not begun:
         view = replace(view, dead=(yield from judging(store, view.dead)))
@@ -41,9 +41,8 @@ def _instead(view: JobView, name: str, *, of_run: bool) -> str:
             return f"it is dead, and `rota explain {name}` says more"
         return f"it is dead, and `rota redrive {name}` runs it again"
     if view.job and not (of_run and view.history):
-        job = short(view.id)
         if awaited := AWAITED.get(waits_for(view.job)):
-            return f"it waits for {awaited}, and `rota explain {job}` says more"
-        start = f"rota trigger {job}" if view.job["schedule"] else f"rota update {job} --in 0s"
+            return f"it waits for {awaited}, and `rota explain {view.id}` says more"
+        start = f"rota trigger {view.id}" if view.job["schedule"] else f"rota update {view.id} --in 0s"
         return f"its next run has not started, and `{start}` starts a run now"
     return f"it has ended, and `rota show {name}` says how. Submit the job again to repeat it"

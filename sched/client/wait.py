@@ -12,7 +12,7 @@ from typing import Any
 
 from rota.sched.base.durations import duration_text, seconds
 from rota.sched.base.errors import NotFound, NotMigrated, RotaError, TimedOut, Unreachable, UsageError
-from rota.sched.base.ids import RunKey, short
+from rota.sched.base.ids import RunKey
 from rota.sched.base.shell import argument
 from rota.sched.client.alarm import Alarm, Nap
 from rota.sched.client.plans import Plan, joining
@@ -104,9 +104,8 @@ def _run_of(view: JobView, tick: str | None) -> Filter:
     """Selects the run to wait for. Raises UsageError if the job has several."""
     ticks = {row["scheduled_for"] for row in (*view.runs, *view.dead, *view.history)}
     if tick is None and (len(ticks) > 1 or (view.job and view.job["schedule"])):
-        job = short(view.id)
-        example = f"{job}@{max(ticks) if ticks else view.job and view.job['scheduled_for']}"
-        raise UsageError(f"job {job} is a schedule, which has many runs: give one of them, such as {example}")
+        example = f"{view.id}@{max(ticks) if ticks else view.job and view.job['scheduled_for']}"
+        raise UsageError(f"job {view.id} is a schedule, which has many runs: give one of them, such as {example}")
     return Filter(jobs=[view.id], tick=tick, limit=1)
 
 

@@ -162,7 +162,7 @@ class WriteMethods(Base):
         If the call is interrupted, the same call continues with the rest.
 
         Args:
-            target: the result of `submit`, the job's id, a unique prefix of the id, its name or its job key. `JOB@TIME` cancels a single run.
+            target: the result of `submit`, the job's id, its name or its job key. `JOB@TIME` cancels a single run.
             members: also cancel the jobs that it needs or has called, at all depths, even if other jobs need them, too. Dead ones
                 stay dead, but one that blocks its order key is discarded.
             running: also stop runs that are running. Async handlers are cancelled, isolated ones are killed, and others see
@@ -216,7 +216,7 @@ class WriteMethods(Base):
         `after`.
 
         Args:
-            target: the result of `submit`, the job's id, a unique prefix of the id, its name or its job key.
+            target: the result of `submit`, the job's id, its name or its job key.
             when: a new schedule, which replaces the old one with all its policies. For a job that runs once, a new time.
             args: all new arguments, by name. Dates, UUIDs and other types are converted, as by `handler.call`. Rota warns if that
                 drops a stored argument.
@@ -255,7 +255,7 @@ class WriteMethods(Base):
         """Pauses a job. No attempt of it starts after this call has returned. A running attempt continues.
 
         Args:
-            target: the result of `submit`, the job's id, a unique prefix of the id, its name or its job key.
+            target: the result of `submit`, the job's id, its name or its job key.
             members: also pause the jobs that it needs or has called, at all depths, even if other jobs need them, too. If the job
                 waits for its `needs`, members that are added later are stored as paused. If the call is interrupted, the same
                 call continues with the rest.
@@ -284,7 +284,7 @@ class WriteMethods(Base):
         """Starts an extra run of a schedule now, even if the schedule is paused. The schedule itself does not change.
 
         Args:
-            target: the result of `submit`, the job's id, a unique prefix of the id, its name or its job key.
+            target: the result of `submit`, the job's id, its name or its job key.
             by: the name for the job's record of changes. Default: the name of this client.
             reason: the reason for the record.
 

@@ -14,7 +14,7 @@ from rota.sched.base.masks import mask
 from rota.sched.base.sealing import parse_keys
 from rota.sched.base.sizes import ARGS_LIMIT, checked_limit, parse_size
 from rota.sched.base.weights import parse_queues
-from rota.sched.broker.choice import CHOICES
+from rota.sched.broker.choice import CHOICES, STORE
 from rota.sched.model.lost_messages import LOST_AFTER
 
 _SHORTEST = {
@@ -52,7 +52,7 @@ class Settings:
     store: str = field(default="", repr=False)
     """URL of the store, such as `postgresql://app:secret@127.0.0.1:5432/app`."""
     broker: str = field(default="", repr=False)
-    """URL of RabbitMQ, such as `amqp://rota:secret@127.0.0.1:5672/vhost`. `amqps://` uses TLS. Or `store`, for Postgres alone."""
+    """URL of RabbitMQ, such as `amqp://rota:secret@127.0.0.1:5672/vhost`. `amqps://` uses TLS. Default: `store`, for Postgres alone."""
     broker_password: str = field(default="", repr=False)
     """Password for a broker URL that names only a user, such as `amqp://rota@mq/`. Needs no escaping. Postgres has `PGPASSWORD`."""
     secret_keys: str = field(default="", repr=False)
@@ -182,13 +182,19 @@ class Settings:
         """Returns the names of the settings that the user has set, in `environ` or in the `given` options."""
         return {f.name for f in fields(self) if given.get(f.name) is not None or environ.get(_variable(f.name))}
 
+    def with_broker(self, otherwise: str = "") -> Settings:
+        """Returns these settings with the default broker, unless they name one: the store on Postgres, and `otherwise` elsewhere."""
+        default = STORE if self.store.lower().startswith("postgres") else otherwise
+        return replace(self, broker=default) if default and not self.broker else self
+
     def need(self, *names: str) -> Settings:
-        """Returns these settings. Raises UsageError unless all settings in `names` have a value."""
+        """Returns these settings, with the default broker if `names` has one. Raises UsageError unless all of them have a value."""
+        found = self.with_broker() if "broker" in names else self
         for name in names:
-            if not getattr(self, name):
+            if not getattr(found, name):
                 option = "it as an argument" if name == "app" else f"--{name}"
                 raise UsageError(f"no {name}: set {_variable(name)} or give {option}, for example {_EXAMPLES[name]}")
-        return self
+        return found
 
     def to_json(self) -> dict[str, Any]:
         """Returns all settings, without passwords."""

@@ -173,7 +173,7 @@ class DeadFilter(Selection):
     """Selects dead runs: those in `keys`, or all runs that match every other field. The oldest death comes first."""
 
     keys: Sequence[RunKey] = ()
-    """Named runs. The job of each can be a full id, a unique prefix, or the name of a schedule."""
+    """Named runs. The job of each can be a full id or the name of a schedule."""
     _: KW_ONLY
     members: bool = False
     """The `keys` are the members of a job, so the user has not named them."""

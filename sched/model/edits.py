@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from rota.sched.base.arguments import check_count, check_flags, check_text
 from rota.sched.base.errors import Conflict, UsageError
-from rota.sched.base.ids import RunKey, check_name, new_job_id, short, split_run
+from rota.sched.base.ids import RunKey, check_name, new_job_id, split_run
 from rota.sched.base.masks import mask_json
 from rota.sched.base.sizes import ARGS_LIMIT, HIGHEST_LIMIT, LEFT_OUT, for_record
 from rota.sched.base.storable import loads, same
@@ -333,13 +333,13 @@ def revised(job_id: str, old: Definition, update: Update, now: datetime) -> Defi
         old,
         args=with_args(args, update.arg) if update.arg else args,
         queue=update.parts.get("queue", old.queue),
-        when=_revised_when(short(job_id), old.when, update, now),
+        when=_revised_when(job_id, old.when, update, now),
         policy=_revised_policy(old.policy, update.parts),
     )
     requests.check_expect(new.policy, new.when)
     if new.when != old.when:
         requests.check_when(new.when)
-        warn_of_exclusions(short(job_id), new.when, now)
+        warn_of_exclusions(job_id, new.when, now)
     return new
 
 
@@ -406,7 +406,7 @@ def stale(job_id: str, version: int, expected: int, changes: Sequence[Mapping[st
     """Returns the error for an update of an old version. It says who changed which fields since, but shows no values."""
     since = [c for c in changes if c["did"] == "changed" and c["version"] > expected]
     listed = "; ".join(f"changed by {c['by']} at {c['at']}: {', '.join(sorted(c['to']))}" for c in since[-3:])
-    remedy = f"check it with `rota show {short(job_id)}`, then give version {version}"
+    remedy = f"check it with `rota show {job_id}`, then give version {version}"
     return Conflict(f"job {job_id} is at version {version}, not {expected}{f' ({listed})' if listed else ''}: {remedy}")
 
 

@@ -50,7 +50,7 @@ class Selection:
     """Selects the jobs or runs that match every given field.
 
     handler: a short name, a full one (APP.HANDLER), or the name of another framework's task.
-    job: an id, a unique prefix of one, a name or an idempotency key.
+    job: an id, a name or an idempotency key.
     args: the values of arguments by name. They are compared as text, so "7" finds the number 7, too.
     error: text within the reason or the errors of a run. Case does not matter.
     cause: the cause of a dead run's death, as `rota.sched.model.dead.cause_of` returns it.
@@ -65,7 +65,7 @@ class Selection:
     ] = None
     tenant: Annotated[str | None, About("TENANT", "Only this tenant.")] = None
     order_key: Annotated[str | None, About("KEY", "Only this order key.", "account-7")] = None
-    job: Annotated[str | None, About("ID", "Only this job, by id, unique prefix of the id, name or job key.")] = None
+    job: Annotated[str | None, About("ID", "Only this job, by id, name or job key.")] = None
     args: Annotated[
         Mapping[str, str] | None,
         About("NAME=VALUE", "Only with this argument. Can be repeated.", "customer_id=7", "pairs", keyword="arg"),

@@ -28,7 +28,7 @@ from typing import Literal, NamedTuple
 from rota.sched.base import plain_json
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.errors import Conflict, NotFound, Refused, UsageError
-from rota.sched.base.ids import new_job_id, short
+from rota.sched.base.ids import new_job_id
 from rota.sched.base.json_schema import check_json
 from rota.sched.base.storable import for_jsonb
 from rota.sched.base.stored_words import OUTSIDE
@@ -226,16 +226,17 @@ def signalled(verdict: Verdict, job_id: str, tick: str | None, signal: NewSignal
 
     Raises Refused, NotFound or Conflict for a rejection.
     """
-    job = short(job_id)
-    target = f"run {job}@{tick}" if tick else f"job {job}"
+    target = f"run {job_id}@{tick}" if tick else f"job {job_id}"
     refusals = {
-        "conflict": Conflict(f"signal key {signal.key!r} belongs to another signal of job {job}: use another one"),
-        "unknown": NotFound(f"there is no {target}: `rota show {job}` lists the runs of the job"),
-        "ended": Refused(f"{target} has ended, so nothing would receive signal {signal.name!r}: see `rota show {job}`"),
-        "schedule": Refused(
-            f"job {job} is a schedule, which has many runs: send the signal to one of them, as JOB@TIME"
+        "conflict": Conflict(f"signal key {signal.key!r} belongs to another signal of job {job_id}: use another one"),
+        "unknown": NotFound(f"there is no {target}: `rota show {job_id}` lists the runs of the job"),
+        "ended": Refused(
+            f"{target} has ended, so nothing would receive signal {signal.name!r}: see `rota show {job_id}`"
         ),
-        "full": Refused(f"job {job} already has {MOST_SIGNALS} signals, which is the limit: continue in a new job"),
+        "schedule": Refused(
+            f"job {job_id} is a schedule, which has many runs: send the signal to one of them, as JOB@TIME"
+        ),
+        "full": Refused(f"job {job_id} already has {MOST_SIGNALS} signals, which is the limit: continue in a new job"),
     }
     if verdict in refusals:
         raise refusals[verdict]

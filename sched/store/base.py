@@ -5,7 +5,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import NotFound
-from rota.sched.base.ids import short
 from rota.sched.model.waits import waits_for
 from rota.sched.store.transaction import Steps, Transaction, transaction
 lazy from rota.sched.model.edits import Change
@@ -84,8 +83,7 @@ class BaseStore(_Checked):
         history = yield from first_whole(self, "history", replace(which, limit=past))
         yield from add_waits(self, runs)
         if tick and not (jobs or runs or dead or history):
-            name = short(job_id)
-            raise NotFound(f"job {name} has no run at {tick}: `rota show {name}` lists its runs")
+            raise NotFound(f"job {job_id} has no run at {tick}: `rota show {job_id}` lists its runs")
         needs = None
         if jobs and waits_for(jobs[0]) == "jobs":
             needs = yield from progress(self, job_id, regardless=jobs[0]["policy"]["needs"] != "success")

@@ -193,6 +193,9 @@ class Features(Protocol):
 
     # Supports `rota migrate`.
 
+    def keep_users_tables(self) -> str | None:
+        """Keeps the store's schema from hiding the user's own tables. Returns a sentence if it has changed a setting for that."""
+
     def side_effects(self) -> list[Check]:
         """Warnings about what the store's schema does to the user's own tables."""
 

@@ -89,7 +89,7 @@ class Requests(Protocol):
         """
 
     def change[T](self, target: str, change: Change[T]) -> Transaction[T]:
-        """Changes a job (given by id, unique prefix or name), a run (JOB@T) or a queue.
+        """Changes a job (given by id or name), a run (JOB@T) or a queue.
 
         A change that is sent twice takes effect once. If it fails, nothing has changed:
 
@@ -273,7 +273,7 @@ class Reading(Protocol):
         """Lists rows of one kind. Raises NotFound if the filter names an unknown job or day."""
 
     def show(self, job: str, tick: str | None = None, past: int = 20) -> Transaction[JobView]:
-        """Everything about a job, given by id, unique prefix or schedule name, or only about its run `tick`.
+        """Everything about a job, given by id or schedule name, or only about its run `tick`.
 
         Includes at most `past` ended runs. Raises NotFound, or Refused if several jobs match.
         """

@@ -416,7 +416,7 @@ def test_stored_members_may_have_ended_and_one_submission_is_one_job(batches: Ba
     batches.end("a")
     shared = Submission(_call("b"), needs=[done])
     sides = [Submission(_call(name), needs=[shared]) for name in "cd"]
-    last = batches.submit(*sides, Submission(_call("a"), key="a"), "key:a", done.id[:18])
+    last = batches.submit(*sides, Submission(_call("a"), key="a"), "key:a", done.id)
     for step in (["b"], ["c", "d"], ["last"]):
         assert batches.start() == step
         batches.end(" ".join(step))

@@ -14,7 +14,7 @@ from rota.sched.base.check import Check
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound, Refused, RotaError, UsageError
 lazy from rota.sched.broker import name_of, open_broker, parked
-lazy from rota.sched.broker.choice import STORE, STORE_NAME
+lazy from rota.sched.broker.choice import STORE_NAME
 lazy from rota.sched.broker.messages import Got
 lazy from rota.sched.broker.protocol import Browsing, Examined, Identifying, Link
 lazy from rota.sched.broker.topology import COMMAND_QUEUE, DEAD, PARKED, work_queue
@@ -43,7 +43,7 @@ async def check_broker(
     unneeded: the queues in which no run waits, according to `rota status`. Messages that are left there belong to ended
         runs.
     """
-    url = settings.broker or (STORE if in_use == STORE_NAME else "")  # `rota run` needs no ROTA_BROKER
+    url = (settings.with_broker() if in_use in {None, STORE_NAME} else settings).broker
     if not url:
         return [Check("broker", "warning", "not checked", "set ROTA_BROKER or give --broker")], 0
     broker = open_broker(url, settings.namespace, store=settings.store)

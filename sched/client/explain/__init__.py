@@ -11,7 +11,7 @@ from itertools import islice
 from typing import Any
 
 from rota.sched.base.errors import NotFound
-from rota.sched.base.ids import id_range, key_or_run, split_run
+from rota.sched.base.ids import key_or_run, split_run
 from rota.sched.client.explain.ended import PLAIN, dead, forgotten, past, redrive_of
 from rota.sched.client.explain.findings import Finding, do, run_id, say, trouble
 from rota.sched.client.explain.live import full_gates, is_stopped, of_run, stuck_before
@@ -137,8 +137,8 @@ def _urgency(reason: Finding) -> float:
 
 def _key_used(view: JobView, target: str) -> Iterator[Finding]:
     """Says that a key was used before, if the job was found by its key. That can be why a later submit has not run."""
-    span, named = id_range(target), view.job and view.job["name"] == target
-    if named or key_or_run(target) or split_run(target)[1] or (span and span.low <= view.id <= span.high):
+    named = view.job and view.job["name"] == target
+    if named or key_or_run(target) or split_run(target)[1] or full_id(target) == view.id:
         return
     if any(row and task_of(row).id == target for row in (view.job, *view.runs, *view.dead, *view.history)):
         return  # an adapter stores a second task with a used id, too

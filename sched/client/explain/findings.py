@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from rota.sched.base.ids import short
 from rota.sched.base.stalls import STALLS
 lazy from rota.sched.store.status import StatusView
 lazy from rota.sched.store.views import Row
@@ -88,12 +87,12 @@ def is_sleep(entry: object) -> bool:
 
 
 def run_id(run: Row) -> str:
-    return f"{short(run['job_id'])}@{run['scheduled_for']}"
+    return f"{run['job_id']}@{run['scheduled_for']}"
 
 
 def job_name(job: Row) -> str:
     """Returns a job's name for a command, or its short id if it has no name or the name would look like an option."""
-    return str(job["name"]) if job["name"] and not job["name"].startswith("-") else short(job["id"])
+    return str(job["name"]) if job["name"] and not job["name"].startswith("-") else job["id"]
 
 
 def queue_of(name: str, status: StatusView) -> Row:

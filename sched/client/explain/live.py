@@ -8,7 +8,6 @@ from collections.abc import Iterator, Sequence
 from typing import Literal, assert_never
 
 from rota.sched.base.durations import seconds_between
-from rota.sched.base.ids import short
 from rota.sched.base.stalls import CONNECTION_LIMIT
 from rota.sched.client.explain.findings import (
     TROUBLE,
@@ -69,7 +68,7 @@ def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] =
         suspect = Finding("suspect", say("suspect", run=run), do("worker", queue=run["queue"]))
         found.insert(0 if found[0].code == "waits_for_worker" else len(found), suspect)
     if state != "running" and run["expires_at"] and run["expires_at"] <= status.now:
-        found.insert(0, Finding("too_late", say("too_late", run=run), do("show", target=short(run["job_id"]))))
+        found.insert(0, Finding("too_late", say("too_late", run=run), do("show", target=run["job_id"])))
     return [*_paused(run, job), *found]
 
 
@@ -115,7 +114,7 @@ def _paused(run: Row, job: Row | None) -> Iterator[Finding]:
         facts = say("paused", row=run) if run.get("paused_by") else say("job_is_paused", run=run)
         if not waits_for_resume(run):
             facts += say("attempt_continues")
-        yield Finding("paused", facts, do("resume", target=short(run["job_id"])))
+        yield Finding("paused", facts, do("resume", target=run["job_id"]))
 
 
 def _held(run: Row, status: StatusView) -> Iterator[Finding]:
@@ -136,7 +135,7 @@ def _held(run: Row, status: StatusView) -> Iterator[Finding]:
 def _limit(run: Row, cause: Row) -> Finding:
     limit, kind = cause["limit"], cause.get("kind")
     if limit == "overlap":
-        return Finding("overlap", say("run_overlaps", run=run), do("show", target=short(run["job_id"])))
+        return Finding("overlap", say("run_overlaps", run=run), do("show", target=run["job_id"]))
     if limit == "replaced" and cause.get("ended"):
         return Finding("due", say("replaced_has_ended", run=run), do("status"))
     if limit == "replaced":

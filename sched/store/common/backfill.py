@@ -15,7 +15,7 @@ from itertools import islice
 
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.base.errors import NotFound, Refused
-from rota.sched.base.ids import RunKey, short
+from rota.sched.base.ids import RunKey
 from rota.sched.model import backfill as rules
 from rota.sched.model.backfill import PORTION, UNKNOWN, Backfill, Backfilled, Gap
 from rota.sched.model.declared_schedules import stored_schedule
@@ -37,9 +37,7 @@ def next_batch(store: Store, how: Backfill) -> Steps[tuple[Backfilled, Backfill 
         yield from store.lock_job(job_id, None)
     job = next(iter((yield from store.rows("job", Filter(job=job_id)))), None)
     if job is None:
-        raise NotFound(
-            f"job {short(job_id)} has no further ticks, so the store has no schedule to backfill: submit new jobs"
-        )
+        raise NotFound(f"job {job_id} has no further ticks, so the store has no schedule to backfill: submit new jobs")
     schedule = _schedule(job_id, job)
     cursor = datetime.fromisoformat(job["scheduled_for"])
     start, end = rules.instants(how, schedule.tz)
@@ -81,10 +79,9 @@ def _cleaned_up(store: Store, job: Row, gaps: Sequence[Gap]) -> Steps[set[Gap]]:
 
 
 def _schedule(job_id: str, job: Row) -> Schedule:
-    name = short(job_id)
     if job["schedule"] is None:
-        raise Refused(f"job {name} runs once, and only schedules have ticks to backfill: see `rota show {name}`")
+        raise Refused(f"job {job_id} runs once, and only schedules have ticks to backfill: see `rota show {job_id}`")
     schedule = stored_schedule(job["schedule"])
     if schedule is None:
-        raise Refused(f"the schedule of job {name} cannot be computed: correct it with `rota update {name}`")
+        raise Refused(f"the schedule of job {job_id} cannot be computed: correct it with `rota update {job_id}`")
     return schedule

@@ -1,10 +1,10 @@
-"""Finds the job that a user means: by its id, the beginning of its id, its name or its idempotency key.
+"""Finds the job that a user means: by its id, its name or its idempotency key, or for a person by the start of its id.
 
 `describe` does the reverse: it adds names and keys to the jobs of a list.
 """
 
 from collections.abc import Sequence
-from functools import partial
+from contextlib import suppress
 from typing import Any
 
 from rota.sched.base.durations import rfc3339
@@ -15,49 +15,56 @@ from rota.sched.model.limits.held import is_paused
 from rota.sched.model.needs import OPEN
 from rota.sched.model.paused import at_resume, is_stopped
 from rota.sched.store.common.limits.admission import add_causes
+from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, Row
 lazy from rota.sched.model.access import Sender
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
 
 
 def find_job(store: Store, text: str, sender: Sender | None = None, *, tasks: bool = True) -> Steps[str]:
-    """The full id of the job that `text` identifies: an id, a unique prefix of one, a name or an idempotency key.
+    """The full id of the job that `text` identifies: a full id, a name or an idempotency key.
 
     `key:KEY` finds a key that is also the name or the id of another job.
 
-    Raises NotFound, or Refused if several jobs match.
+    Raises NotFound.
 
     tasks: the text may be the id of a hosted task. False saves a statement.
     """
     if sender is not None:
         return (yield from _find_for(store, text, sender))
     ids = yield from store.jobs_named(text)
-    span = id_range(text)
-    # A short key such as `0199` can be the prefix of an id by chance, so keys are searched first. But a text that has
-    # as many digits as the short ids that Rota prints is taken as an id first.
-    printed = span is not None and short(span.low) == short(span.high)
-    with_key = partial(_jobs_of_task, store) if tasks else store.jobs_with_key
-    if not ids and not printed:
-        ids = yield from with_key(text)
-    if not ids and span:
+    if not ids and (span := id_range(text)) and span.low == span.high:
         ids = yield from store.jobs_between(span)
-    if not ids and (printed or text.startswith("key:")):
-        ids = yield from with_key(text) if printed else store.jobs_with_key(text.removeprefix("key:"))
+    if not ids:
+        ids = yield from (_jobs_of_task(store, text) if tasks else store.jobs_with_key(text))
+    if not ids and text.startswith("key:"):
+        ids = yield from store.jobs_with_key(text.removeprefix("key:"))
     if not ids:
         if tasks and (own := name_of(text)) != text and (yield from store.jobs_named(own)):
             raise NotFound(f"there is no job {text!r}, because names have only letters, digits, _ and -: use {own!r}")
-        raise NotFound(f"there is no job {text!r}: give an id, the beginning of one, a name or a job key")
-    if len(ids) > 1:
-        raise Refused(f"{text!r} matches several jobs: {', '.join(map(short, ids))}; give more digits")
+        raise NotFound(f"there is no job {text!r}: give a full id, a name or a job key")
     return ids[0]
 
 
-def _find_for(store: Store, text: str, sender: Sender) -> Steps[str]:
-    """Finds a job on which an AMQP user has the required rights: by its name, its full id, or a key of that user.
+@transaction(reads=True)
+def job_by_prefix(store: Store, text: str) -> Steps[str | None]:
+    """The id that starts with `text`, unless `find_job` finds a job by that text. Raises Refused if several do.
 
-    The beginning of an id is not enough, because an ambiguous one would reveal other jobs.
+    Only the command line and the console's search call this, for what a person has typed.
     """
+    if (span := id_range(text)) is None:
+        return None
+    with suppress(NotFound):
+        yield from find_job(store, text)
+        return None
+    ids = yield from store.jobs_between(span)
+    if len(ids) > 1:
+        raise Refused(f"{text!r} matches several jobs: {', '.join(map(short, ids))}; give more digits")
+    return ids[0] if ids else None
+
+
+def _find_for(store: Store, text: str, sender: Sender) -> Steps[str]:
+    """Finds a job on which an AMQP user has the required rights: by its name, its full id, or a key of that user."""
     searches = [store.jobs_named(text)]
     if (span := id_range(text)) and span.low == span.high:
         searches.append(store.jobs_between(span))

@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import Any
 
 from rota.sched.base.errors import Refused, UsageError
-from rota.sched.base.ids import RunKey, short
+from rota.sched.base.ids import RunKey
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.attempts import has_acted_outside, has_failed_after_commit
 from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, DeadRow, Earlier, FormerKeys, Redrive
@@ -85,7 +85,7 @@ def leave(batch: DeadResult, keys: Sequence[RunKey], why: Refusal) -> None:
 def not_dead(key: RunKey, place: str | None) -> Refusal:
     """The refusal of a named run that is not dead. `place` is its state or outcome."""
     if place in LISTED_STATES:
-        return refusal("live", state=place, run=f"{short(key.job_id)}@{key.scheduled_for}")
+        return refusal("live", state=place, run=f"{key.job_id}@{key.scheduled_for}")
     return refusal("ended", outcome=place) if place else refusal("no_run")
 
 

@@ -189,7 +189,7 @@ def test_a_run_that_is_not_dead_is_skipped_with_the_reason(house: House) -> None
     key = _died(house)
     assert "there is no job" in why(RunKey(new_job_id(), key.scheduled_for))
     assert "there is no such run" in why(RunKey(key.job_id, "2020-01-01T00:00:00.000000Z"))
-    assert _redrive(house, DeadFilter(keys=[RunKey(key.job_id[:18], key.scheduled_for)])).runs == [key]
+    assert _redrive(house, DeadFilter(keys=[key])).runs == [key]
     assert "it is not dead but waiting" in why(key)
     house.cancel(key.job_id)
     assert "it has ended as cancelled" in why(key)

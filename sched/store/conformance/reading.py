@@ -10,9 +10,10 @@ from rota.sched.model.attempts import Begun, End, EndKind
 from rota.sched.model.dead import DeadFilter
 from rota.sched.model.edits import Pause
 from rota.sched.model.names import HandlerRow
+from rota.sched.store.conformance.testbed import House
 from rota.sched.store.views import Filter, RowKind
 from rota.sched.timing.schedule import Once, every
-lazy from rota.sched.store.conformance.testbed import House
+lazy from rota.sched.store.common.find_job import job_by_prefix
 
 _PREFIX = "01a22b1c-979b-79e9-b6cf-51"
 
@@ -21,10 +22,10 @@ def _finish(house: House, begun: Begun) -> None:
     house.run(house.store.settle([End(begun.key, begun.fence, "succeeded", reason="because")]))
 
 
-def test_a_job_is_found_by_id_unique_prefix_and_name(house: House) -> None:
+def test_a_job_is_found_by_id_and_name(house: House) -> None:
     job = house.job(when=every(3600), name="hourly")
     house.submit(job)
-    for text in (job.id, job.id.upper(), job.id[:18], job.id.replace("-", "")[:20], "hourly"):
+    for text in (job.id, job.id.upper(), job.id.replace("-", ""), "hourly"):
         assert house.run(house.store.show(text)).id == job.id
         assert [row["id"] for row in house.find("job", job=text)] == [job.id]
 
@@ -80,7 +81,18 @@ def test_an_ambiguous_prefix_is_refused_with_the_matching_jobs(house: House) -> 
     jobs = [house.job(id=f"{_PREFIX}{n:010x}") for n in (1, 2)]
     house.submit(*jobs)
     with pytest.raises(Refused, match=f"matches several jobs: {short(jobs[0].id)}"):
-        house.run(house.store.show(_PREFIX))
+        house.run(job_by_prefix(house.store, _PREFIX))
+
+
+def test_only_a_search_by_prefix_finds_a_job_by_the_start_of_its_id(house: House) -> None:
+    job, keyed = house.job(id=f"{_PREFIX}{1:010x}"), house.job(key=_PREFIX[:8])
+    house.submit(job, keyed)
+    for prefix in (job.id[:6], job.id[:18], job.id[:35]):
+        with pytest.raises(NotFound, match="give a full id"):
+            house.cancel(prefix)
+    assert house.run(job_by_prefix(house.store, job.id[:18])) == job.id
+    assert house.run(job_by_prefix(house.store, _PREFIX[:8])) is None, "a key comes first"
+    assert house.run(house.store.show(job.id)).state == "scheduled"
 
 
 def test_an_unknown_job_is_not_found(house: House) -> None:
@@ -93,10 +105,9 @@ def test_an_unknown_job_is_not_found(house: House) -> None:
 
 def test_a_job_can_be_shown_while_it_runs_and_after_it_ended(house: House) -> None:
     *_, begun = house.started()
-    prefix = begun.key.job_id[:18]
-    assert house.run(house.store.show(prefix)).state == "running"
+    assert house.run(house.store.show(begun.key.job_id)).state == "running"
     _finish(house, begun)
-    view = house.run(house.store.show(prefix))
+    view = house.run(house.store.show(begun.key.job_id))
     assert (view.state, view.job, view.runs) == ("succeeded", None, [])
 
 

@@ -39,7 +39,7 @@ lazy from rota.sched.store.postgres.connections.borrowed import run_on, run_on_a
 lazy from rota.sched.store.postgres.connections.outages import outages
 lazy from rota.sched.store.postgres.jobs.changes import wake_at_commit
 lazy from rota.sched.store.postgres.migrate import upgrade, upgrade_sql
-lazy from rota.sched.store.postgres.reading.doctor import search_path_checks
+lazy from rota.sched.store.postgres.search_path import keep_search_path, search_path_checks
 lazy from rota.sched.store.user_writes import Patience, Write
 lazy from rota.sched.store.views import Check
 lazy from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
@@ -208,6 +208,10 @@ class PostgresStore(Base):
         with closing(self.link("migrate")) as link:
             link.run(prepare_history())
         return version
+
+    def keep_users_tables(self) -> str | None:
+        with closing(self.link("migrate")) as link:
+            return link.run(Transaction("search_path", keep_search_path, pinned=False))
 
     def side_effects(self) -> list[Check]:
         with closing(self.link("migrate")) as link:

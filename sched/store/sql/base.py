@@ -89,6 +89,10 @@ class Base(BaseStore):
         return txn
 
     @staticmethod
+    def keep_users_tables() -> None:
+        return None
+
+    @staticmethod
     def side_effects() -> list[Check]:
         return []
 

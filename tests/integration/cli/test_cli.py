@@ -38,6 +38,35 @@ def rota(store_url):
     return lambda *args: CliRunner().invoke(app, args, env={"ROTA_STORE": store_url, "ROTA_DEBUG": ""})
 
 
+def test_a_change_by_the_start_of_an_id_needs_a_person(rota, store_url):
+    job = rota("submit", "send", "--args", '{"n": 1}', "--in", "1h").stdout.strip()
+    for words in (["cancel"], ["pause"], ["update", "--in", "0s"], ["cancel", "--job"], ["submit", "send", "--needs"]):
+        done = rota(*words, job[:13])
+        assert (done.exit_code, f"only the start of an id: {job}" in done.output) == (1, True), words
+    assert rota("cancel", job[:13], "--dry-run").exit_code == rota("jobs", "--job", job[:13]).exit_code == 0
+    for answer, code, state in ((b"\n", 1, "scheduled"), (b"y\n", 0, "cancelled")):
+        with closing(Terminal(os.environ | {"ROTA_STORE": store_url}, "cancel", job[:13])) as terminal:
+            until(lambda: b"[y/N]" in terminal.drawn, "the question")
+            assert terminal.press(answer) == code
+        assert json.loads(rota("show", job[:13], "--json").stdout)["state"] == state
+
+
+def test_an_option_that_is_given_twice_applies_twice_or_is_refused(rota):
+    for queue in ("mail", "sms"):
+        rota("submit", "send", "--args", '{"n": 1}', "--in", "1h", "--queue", queue)
+    assert rota("pause", "--queue", "mail", "--queue", "sms").exit_code == 0
+    assert [json.loads(line)["queue_paused"] for line in rota("jobs", "--json").stdout.splitlines()] == [True] * 2
+    for words in (
+        ["cancel", "--queue", "mail", "--queue=sms"],
+        ["submit", "send", "--in", "1h", "--in", "2h"],
+        ["limits", "set", "queue:mail", "--rate", "1/s", "--rate", "2/s"],
+        ["tail", "x", "--follow", "--no-follow"],
+    ):
+        done = rota(*words)
+        assert (done.exit_code, "is given 2 times" in done.output) == (2, True), words
+    assert len(rota("jobs", "--json", "--json").stdout.splitlines()) == 2
+
+
 def test_a_reused_key_prints_the_same_id_and_rejects_a_different_request(rota):
     one, two = (rota("submit", "send", "--args", '{"n": 1}', "--key", "k") for _ in range(2))
     assert one.exit_code == 0

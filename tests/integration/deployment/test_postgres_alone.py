@@ -1,4 +1,4 @@
-"""Schedulers and workers with ROTA_BROKER=store, in their documented roles."""
+"""Schedulers and workers without ROTA_BROKER, in their documented roles."""
 
 import json
 import threading
@@ -15,7 +15,7 @@ from tests.waiting import BOUND
 
 @pytest.fixture(params=["direct", "pgbouncer"])
 def fleet(request, store_url, make_pgbouncer, tmp_path):
-    with fleet_on(store_url, "store", tmp_path) as found:
+    with fleet_on(store_url, "", tmp_path) as found:
         if request.param == "pgbouncer":
             found.env["ROTA_STORE"] = make_pgbouncer(store=store_url).url
         found.start("scheduler")
@@ -42,7 +42,7 @@ def test_jobs_run_retry_die_and_are_cancelled(fleet):
 
 
 def test_commands_reach_the_broker_and_say_what_needs_rabbitmq(store_url, tmp_path):
-    with ready_fleet(store_url, "store", tmp_path) as fleet:
+    with ready_fleet(store_url, "", tmp_path) as fleet:
         fleet.db.execute(
             "insert into rota.broker_message (queue, visible_at, properties, body) "
             """values ('rota.q.demo', now(), '{"message_id": "odd"}', 'no JSON')"""
@@ -114,3 +114,9 @@ def test_the_broker_changes_under_load_there_and_back(store_url, broker_url, tmp
         assert fleet.value(waits)
         assert fleet.value("select count(*) from rota.run where ready_at = retry_at") == 2
         assert fleet.value("select count(*) from rota.broker_message") == 0
+
+
+def test_the_default_broker_does_not_hide_what_is_parked_in_rabbitmq(store_url, broker_url, tmp_path):
+    with ready_fleet(store_url, broker_url, tmp_path) as fleet:
+        del fleet.env["ROTA_BROKER"]
+        assert "set ROTA_BROKER" in fleet.rota("parked", "list", code=2)

@@ -144,7 +144,7 @@ def test_an_unknown_job_is_not_found(client):
 
 def test_a_job_is_found_by_id_and_name(client):
     ref = client.submit(send.call("a"), every(3600), name="hourly")
-    for text in (ref.id, ref.id[:18], "hourly"):
+    for text in (ref.id, "hourly"):
         assert client.get(text).to_json()["id"] == ref.id
 
 

@@ -7,7 +7,7 @@ import psycopg
 import pytest
 from rota.sched.store import postgres, table_names
 from rota.sched.store.postgres.migrate import upgrade
-from rota.sched.store.postgres.reading.doctor import OWN_TABLES
+from rota.sched.store.postgres.search_path import OWN_TABLES
 from rota.sched.store.sql.tables import metadata
 
 pytestmark = pytest.mark.tier("core")

@@ -13,7 +13,7 @@ from rota import Client
 from rota.cli.main import app
 from rota.sched.model.job import Call
 from rota.sched.store import open_store
-from rota.sched.store.postgres.reading.doctor import OWN_TABLES as TABLES
+from rota.sched.store.postgres.search_path import OWN_TABLES as TABLES
 from typer.testing import CliRunner
 
 FUNCTIONS = "select proname, prosrc from pg_proc where pronamespace = 'rota'::regnamespace order by 1"
@@ -54,6 +54,16 @@ def test_the_printed_schema_is_the_one_that_migrate_creates(empty_store_url, adm
         assert admin.execute(FUNCTIONS).fetchall() == migrated.execute(FUNCTIONS).fetchall()
     tables = admin.execute("select tablename from pg_tables where schemaname = 'rota'").fetchall()
     assert [name for (name,) in tables if not re.fullmatch(TABLES, name)] == []
+
+
+def test_migrate_does_not_hide_the_tables_of_a_role_named_like_the_schema(empty_store_url, admin):
+    if admin.info.user != "rota":
+        pytest.skip("the administrator of the tests has another name")
+    admin.execute("create table job as select 'baker' as title")
+    assert "set search_path = public" in rota(empty_store_url, "migrate").stderr
+    assert rota(empty_store_url, "migrate").stderr == ""
+    with psycopg.connect(empty_store_url) as later:
+        assert later.execute("select title, current_schema() from job").fetchall() == [("baker", "public")]
 
 
 def test_a_role_named_like_the_schema_gets_a_remedy_that_works(empty_store_url, admin):

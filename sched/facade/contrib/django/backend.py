@@ -32,7 +32,7 @@ log = logging.getLogger("rota.django")
 
 _OPTIONS = ("ATTEMPTS", "TIMEOUT", "ISOLATE")
 _JOB_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-"""`get_result` requires a full job id. Rota would also find a job by a few digits, which a visitor could guess."""
+"""`get_result` requires a full job id. A visitor could guess a name or a job key."""
 
 
 class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types

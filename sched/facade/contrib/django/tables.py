@@ -15,17 +15,12 @@ from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.store import open_store, table_names
 from rota.sched.store.common.forbid_commit import causes
 lazy from rota.sched.store.postgres import versions
-lazy from rota.sched.store.postgres.reading.doctor import STRAYS
 lazy from rota.sched.store.sql import migrate as sql_migrate
 lazy from sqlalchemy.exc import DBAPIError
 
 _OF_TESTS = {"postgresql": ("rota.", table_names.POSTGRES_CONTENT), "sqlite": ("rota_", table_names.SQL_CONTENT)}
 """The prefix and the names of the tables that a test can fill."""
 _NO_PRIVILEGE = "42501"
-_WOULD_STRAY = """
-select quote_ident(current_database()) from pg_namespace where nspname = 'public' and has_schema_privilege(oid, 'create')
-  and session_user = 'rota' and current_schema() = 'rota' and current_setting('search_path') = '"$user", public'
-"""
 
 
 def migrate(*, using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> None:
@@ -34,7 +29,7 @@ def migrate(*, using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> 
         return
     try:
         with closing(open_store(config.store_url(using))) as store:
-            version = store.migrate()
+            version, done = store.migrate(), store.keep_users_tables()
     except RotaError as error:
         if not _is_forbidden(error):
             raise CommandError(f"Rota's tables were not migrated: {error}") from error
@@ -44,25 +39,12 @@ def migrate(*, using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> 
     if connection.vendor == "sqlite" and config.is_for_tests(using) and not connection.is_in_memory_db():
         with connection.cursor() as cursor:  # `test --parallel` copies the file without its write-ahead log
             cursor.execute("pragma journal_mode = delete")
-    lines = [f"Rota's tables are at version {version}.", *_keep_search_path(connection)]
+    if done:
+        with connection.cursor() as cursor:  # the role's setting only reaches new sessions
+            cursor.execute("set search_path = public")
+    lines = [f"Rota's tables are at version {version}.", *filter(None, [done])]
     if verbosity:
         (stdout or sys.stdout).write("".join(f"{line}\n" for line in lines))
-
-
-def _keep_search_path(connection: Any) -> list[str]:
-    """Keeps Django's tables out of Rota's schema, where Postgres would create them for a role named `rota`.
-
-    A project that already has tables there gets only a warning. Returns lines that say what this has done.
-    """
-    if connection.vendor != "postgresql":
-        return []
-    with connection.cursor() as cursor:
-        cursor.execute(f"{_WOULD_STRAY} and not exists ({STRAYS})")
-        if not (found := cursor.fetchone()):
-            return []
-        cursor.execute(statement := f"alter role rota in database {found[0]} set search_path = public")
-        cursor.execute("set search_path = public")
-    return [f"Ran `{statement}`, so that Postgres creates your tables in the schema public, and not in Rota's."]
 
 
 def warn(*, using: str, plan: object = None, **_: Any) -> None:

@@ -11,7 +11,7 @@ from typing import Any
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Conflict, Refused
-from rota.sched.base.ids import RunKey, short
+from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import loads
 from rota.sched.handlers.signature import check_args
 from rota.sched.model import edits
@@ -177,7 +177,7 @@ class LockedJob:
 
     def _refuse_if_waiting(self) -> None:
         if self.old.policy.needs:
-            remedy = f"`rota explain {short(self.id)}` lists them. Pause this job, or cancel it and submit it again"
+            remedy = f"`rota explain {self.id}` lists them. Pause this job, or cancel it and submit it again"
             raise Refused(f"job {self.id} waits for other jobs, so its time cannot change: {remedy}")
 
     def _run_now(self) -> Steps[str]:
@@ -187,12 +187,12 @@ class LockedJob:
     def _check_overlap(self, when: When | None) -> None:
         """Raises Refused for a one-off job, and if the overlap policy forbids a second run next to a live one."""
         if isinstance(when, Once):
-            remedy = f"`rota update {short(self.id)} --in 0s` makes it due now"
+            remedy = f"`rota update {self.id} --in 0s` makes it due now"
             raise Refused(f"job {self.id} runs once, and only schedules can have extra runs: {remedy}")
         if self.place.live and isinstance(when, Schedule) and when.overlap != "allow":
             raise Refused(
                 f"a run of job {self.id} is alive, and overlap={when.overlap} allows no second one: wait for it to end "
-                f"(`rota runs --job {short(self.id)}`), or cancel it"
+                f"(`rota runs --job {self.id}`), or cancel it"
             )
 
     # Updates.

@@ -5,11 +5,11 @@ That sequence numbers the messages (`dispatch`) and attempts (`fence`) of runs, 
 
 from rota.sched.base.durations import count_text, rough_text, size_text
 from rota.sched.base.version import __version__
-from rota.sched.store import table_names
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check
 from rota.sched.store.postgres.fragments import tick
 from rota.sched.store.postgres.reading.lists import past_days
 from rota.sched.store.postgres.reading.server_checks import connection_check, unwritable
+from rota.sched.store.postgres.search_path import search_path_checks
 from rota.sched.store.postgres.upkeep.events import event_view
 from rota.sched.store.postgres.versions import LATEST, mismatch
 from rota.sched.store.status import late_days
@@ -118,24 +118,6 @@ order by 1
 """
 
 
-OWN_TABLES = "|".join([*table_names.POSTGRES, r"history_(\d{8}|rest)"])
-"""A pattern for the names of Rota's own tables."""
-
-# Finds a role whose search_path begins with the schema `rota`. It checks this session's role, and any role named `rota`
-# that has the default path, which begins with `$user`.
-_AFFECTED = """
-select quote_ident(current_database()), quote_ident(session_user) where (current_schemas(false))[1] = 'rota'
-union all
-select quote_ident(current_database()), 'rota' from pg_roles r
-where rolname = 'rota' and rolname <> current_user and rolcanlogin and not rolsuper and has_schema_privilege(r.oid, 'rota', 'usage')
-  and not exists (select from pg_db_role_setting s, unnest(s.setconfig) setting where starts_with(setting, 'search_path=')
-    and s.setrole in (0, r.oid) and s.setdatabase in (0, (select oid from pg_database where datname = current_database())))
-"""
-
-STRAYS = f"""select quote_ident(relname) from pg_class
-where relnamespace = 'rota'::regnamespace and relkind in ('r', 'p') and not relispartition and relname !~ '^({OWN_TABLES})$' order by 1"""
-
-
 @transaction()
 def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list[Check]]:
     """Checks schema, connections, history, replication, bloat, snapshots, ids, handler names and numbers."""
@@ -161,26 +143,6 @@ def _schema(url: str) -> Steps[Check]:
     if schema < LATEST:
         return Check("store", "warning", f"{text}, but version {__version__} has schema {LATEST}", "run `rota migrate`")
     return Check("store", "ok", text)
-
-
-def search_path_checks() -> Steps[list[Check]]:
-    """Warns if Rota's schema is in the way of the user's tables.
-
-    Postgres looks for a table first in the schema that has the name of the role, and creates new ones there. So for a role named `rota`,
-    `member` and `job` mean Rota's tables as soon as that schema exists.
-    """
-    if not (affected := (yield Query(_AFFECTED))):
-        return []
-    (database, role), strays = affected[0], [name for (name,) in (yield Query(STRAYS))]
-    text = (
-        f"the search_path of role {role} begins with the schema rota, so Rota's tables, such as `member` and `job`, hide yours of "
-        "the same names, and your new tables are created in that schema"
-    )
-    if (yield Query(SCHEMA))[0][1] > LATEST:  # the strays may be tables of the newer release
-        return [Check("search_path", "warning", text, "run `rota doctor` of the release that has migrated the store")]
-    moves = [f"alter table rota.{name} set schema public" for name in strays]
-    statements = "; ".join([*moves, f"alter role {role} in database {database} set search_path = public"])
-    return [Check("search_path", "warning", text, f"run `{statements}`, and restart the programs that use this role")]
 
 
 def _history() -> Steps[list[Check]]:
