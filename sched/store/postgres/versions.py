@@ -9,13 +9,13 @@ skips a series, so that older releases refuse the schema.
 from rota.sched.base.errors import NotMigrated
 lazy from rota.sched.base.version import __version__
 
-LATEST = "0712"
+LATEST = "0901"
 """The last migration in this package."""
 
-REQUIRED = "0712"
+REQUIRED = "0901"
 """The oldest schema on which this release runs."""
 
-STOP = "0403"
+STOP = "0901"
 """The last migration that breaks earlier releases, so that all schedulers and workers have to stop before it runs."""
 
 VERSION = "select version_num from rota.migration"

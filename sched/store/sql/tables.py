@@ -23,7 +23,7 @@ from sqlalchemy.dialects.mysql import LONGTEXT
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.access import Right
 
-VERSION = 5
+VERSION = 6
 """The version of the schema.
 
 Members refuse any other, so only a migration that has to stop older members changes it.
