@@ -24,7 +24,9 @@ lazy from rota.sched.model.names import find_handler
 IDS = {"ids": several("ID", "Jobs, by id, unique prefix of the id, or name."), **REASON}
 PAUSE = {
     **IDS,
-    "members": flag("--members", "Include the jobs that the named jobs need or have called, at all depths."),
+    "members": flag(
+        "--members", "Include all jobs that the named jobs need or have called, even if others need them, too."
+    ),
     "queue": text("A whole queue, including jobs that are submitted later.", "QUEUE"),
     "handler": text("All current jobs of a handler.", "HANDLER"),
     "tenant": text("All current jobs of a tenant. With --handler, those that have both.", "TENANT"),
@@ -59,7 +61,9 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
         "ids": several("ID", "Jobs, by id, unique prefix of the id, or name, or runs as JOB@TIME."),
         **REASON,
         "running": flag("--running", "Also ask running attempts to stop."),
-        "members": flag("--members", "Also cancel the jobs that the named jobs need or have called, at all depths."),
+        "members": flag(
+            "--members", "Cancel all jobs that the named jobs need or have called, even if others need them, too."
+        ),
         **OF_LIVE_RUNS,
         "state": text(
             "Only jobs that are scheduled or paused, or runs that are waiting, running, retrying, sleeping or held. "
@@ -76,7 +80,7 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
     """Cancel jobs or single runs.
 
     Name them, or select them with filters. Filters end no schedule, unless you give --schedules. Runs that wait, retry, sleep or
-    are held end at once, with their own children. A running attempt continues unless you give --running, but no further one begins.
+    are held end at once, with their own members and children. A running attempt continues unless you give --running, but no further one begins.
     A cancel undoes nothing: a handler with steps is not resumed, so a saga cannot undo what it has done.
     """
     which = keywords(which)
@@ -93,7 +97,7 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
 
     def one(target: str) -> tuple[dict[str, Any], str]:
         done = total_of(families.pop(target)) if target in families else client.cancel(target, **which)
-        taken.update(done.targets, done.children)
+        taken.update(done.targets, done.children, done.members)
         if done.nothing and taken and client.get(target).id in taken:
             return done.to_json(), "cancelled as a member of another named job"
         if done.nothing:
@@ -107,9 +111,9 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
 
 
 def _children(done: Cancelled) -> Iterator[str]:
-    if done.children:
-        names = " ".join(done.children[:10]) + " ..." * (len(done.children) > 10)
-        yield f"{count_text(len(done.children), 'child', 'children')} cancelled: {names}"
+    for ids, words in ((done.children, ("child", "children")), (done.members, ("member", "members"))):
+        if ids:
+            yield f"{count_text(len(ids), *words)} cancelled: {' '.join(ids[:10])}{' ...' * (len(ids) > 10)}"
 
 
 def _cancel_matches(client: Client, which: dict[str, Any]) -> None:
@@ -154,6 +158,7 @@ def _cancelled(done: Cancelled) -> Iterator[str]:
 def pause(client: Client, **which: Any) -> None:
     """Pause jobs or a queue.
 
+    A job's own members and children are paused with it.
     No attempt starts until you resume them, even if its message is already in the broker. Running attempts continue. A
     later trigger ignores the pause of a job. So does a later redrive, unless the run was backfilled.
     """
@@ -164,8 +169,8 @@ def pause(client: Client, **which: Any) -> None:
 def resume(client: Client, **which: Any) -> None:
     """Resume jobs or a queue.
 
-    The misfire policy of each schedule decides which of the missed ticks run. Late jobs that run once are due now. A batch that
-    was paused with --members is resumed with them. To resume the children of a parent, give --members again.
+    The misfire policy of each schedule decides which of the missed ticks run. Late jobs that run once are due now. The members and
+    children that were paused with a job are resumed with it. For a parent that was paused with --members, give --members again.
     """
     _pause_or_resume("resume", client, **which)
 

@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from dataclasses import asdict
 from typing import Any
 
-import typer
 from rota.cli import common
 from rota.cli.commands.signal import signal_value
 from rota.cli.common import command
@@ -157,16 +156,11 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
         members = _members(client, reading, **needs)
         with common.on_ctrl_c(f"The job may be stored: {_how_to_check(handler, key, **single)}"):
             ref = client.submit(call, when, key=key, **single, **options, **policy, **members)
-        if wait is not None and not ref.cancelled:
+        if wait is not None:
             with common.on_ctrl_c(f"Job {ref.id} is stored, and is not cancelled: see `rota show {ref.id}`"):
                 _print_result(client, ref, wait)
             return
     output.report(_described(ref), ref.id)
-    if ref.cancelled:
-        output.complain(
-            f"job key {key!r} belongs to job {ref.id}, which will not run: {ref.cancelled}. Use another job key"
-        )
-        raise typer.Exit(1)
     if (
         ref.duplicate and key and not single["on_conflict"] and sys.stderr.isatty()
     ):  # for a script, a repetition is routine
@@ -233,7 +227,7 @@ def _print_result(client: Client, ref: JobRef, timeout: str) -> None:
 
 
 def _described(ref: JobRef) -> dict[str, Any]:
-    return {"job_id": ref.id, "duplicate": ref.duplicate, "cancelled": ref.cancelled}
+    return {"job_id": ref.id, "duplicate": ref.duplicate}
 
 
 @command(

@@ -308,7 +308,7 @@ def _count(counts: Counts, number: int, answer: JobRef | Refused) -> None:
 
 def _submit(client: Client, batch: Batch, *, dry: bool) -> list[JobRef | Refused]:
     def attempt(jobs: list[NewJob], repeated: bool) -> Transaction[list[JobRef | Refused]]:  # noqa: FBT001
-        txn = submit_jobs(client.store, jobs, repeated=repeated)
+        txn = submit_jobs(client.store, [job._replace(repeats=True) for job in jobs], repeated=repeated)
         return replace(txn, dry=True, single=False) if dry else txn
 
     plan = plans.surely(partial(attempt, [job for _, job in batch]), "run the same command again")

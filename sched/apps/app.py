@@ -304,14 +304,14 @@ class App:
         return handler
 
     def on_dead[R, **P](self, function: Callable[P, R]) -> Handler[..., R]:
-        """Registers the handler that gets one job when a run dies, if its own handler has no `on_dead` or is unknown.
+        """Registers the handler that gets one job whenever a run of this app dies, even if the run's handler has its own `on_dead`.
 
             @app.on_dead
             def alert(dead: DeadRun) -> None:
                 log.error("%s is dead: %s", dead.run, dead.reason)
 
-        If this handler's own job dies, or a job that the handler submits, Rota does not call the handler for that dead run,
-        unless the reported run has since succeeded or been deleted.
+        Rota does not call it for its own jobs. Nor does Rota call it for a job that it has submitted, unless the reported run
+        has since succeeded or been deleted.
 
         Args:
             function: a function that takes a `DeadRun`, or such a handler of this app.

@@ -221,7 +221,7 @@ class _Tally:
         targets = [target_of(row) for row in rows if self._is_wanted(row)][:room]
         if not (targets and self.cancel.joins_idle):
             return 0
-        cancel = cancel_idle(self.store, targets, which, self.cancel.change.why)
+        cancel = cancel_idle(self.store, targets, which, self.cancel.change)
         done: list[Target] = yield replace(cancel, dry=self.dry_run)
         runs, names = sum(tick is not None for _, tick in done), tuple(map(_name, done))
         self.taken.update(names)
@@ -241,7 +241,7 @@ class _Tally:
                 self.more = True
             else:
                 self.taken.add(target)
-                self.children.update(done.children)
+                self.children.update(done.children, done.members)
                 self.results.append(replace(done, targets=(target,)))
 
     def report(self) -> None:
@@ -303,4 +303,5 @@ def _total(parts: Sequence[Cancelled]) -> Cancelled:
         running=sum(each.running for each in parts),
         targets=tuple(target for each in parts for target in each.targets),
         children=tuple(dict.fromkeys(child for each in parts for child in each.children)),
+        members=tuple(dict.fromkeys(member for each in parts for member in each.members)),
     )

@@ -22,10 +22,11 @@ from rota.sched.model.dead import PORTION
 from rota.sched.model.edits import Cancel, Cancelled, Pause, PauseResult, Resume
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.limits.held import AHEAD_SECONDS
-from rota.sched.model.needs import MEMBER_STATES, OPEN, BatchMember
+from rota.sched.model.needs import MEMBER_STATES, OPEN, BatchMember, paused_for
 from rota.sched.store.common.changes.cancel_many import cancel_idle_jobs
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs import waiters
+from rota.sched.store.common.needs.graph import ANY_NUMBER, parts_of
 from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.sched.store.views import Filter
 lazy from rota.sched.model.access import Sender
@@ -103,7 +104,7 @@ class Canceller(NamedTuple):
 
     @transaction()
     def many(self, ids: Sequence[str]) -> Steps[dict[str, Cancelled]]:
-        done = (yield from cancel_idle_jobs(self.store, ids, self.change.why)) if self.joins_idle else {}
+        done = (yield from cancel_idle_jobs(self.store, ids, self.change)) if self.joins_idle else {}
         return done | (yield from _change_all(self.one, ids[len(done) :]).steps())
 
 
@@ -112,6 +113,7 @@ def cancelling_members(cancel: Canceller, target: str, *, dry_run: bool) -> Plan
 
     After an interruption, repeating the request does the rest.
     """
+    cancel = cancel._replace(change=replace(cancel.change, own_members=False))
     target, waits = (yield _find(cancel.store, target, cancel.change.sender)), not (dry_run or cancel.borrowed)
     done: dict[str, Cancelled] = yield replace(_change_all(cancel.one, [target]), dry=dry_run)
     done |= yield from _changing_below(cancel.store, target, {*OPEN, "dead"}, cancel.many, dry_run=dry_run, waits=waits)
@@ -123,7 +125,7 @@ def cancelling_families(store: Store, targets: Sequence[str], change: Cancel) ->
 
     A job counts for the first target that includes it. The result omits the targets that name no job.
     """
-    families, pairs, cancel = dict[str, set[str]](), [], Canceller(store, change)
+    families, pairs, cancel = dict[str, set[str]](), [], Canceller(store, replace(change, own_members=False))
     for target in targets:
         with suppress(Refused):
             job = yield _find(store, target, None)
@@ -137,28 +139,33 @@ def cancelling_families(store: Store, targets: Sequence[str], change: Cancel) ->
 
 
 def pausing(store: Store, target: str, change: Pause | Resume) -> Plan[PauseResult]:
-    """Pauses or resumes a job, and its members on request. A batch that was paused with its members is always resumed with them."""
+    """Pauses or resumes a job with its parts (`parts_of`), or on request with all its members.
+
+    A batch that was paused with all its members is always resumed with them.
+    """
     check_flags(members=change.members)
     ended, pauses = None, isinstance(change, Pause)
     try:
         done: PauseResult = yield store.change(target, change)
     except NotFound as error:
-        if not change.members:
+        if pauses and not change.members:
             raise
         # The job has ended, for example by a cancel, but its members may still be live.
         ended, done = error, PauseResult((yield _find(store, target, change.sender)), False, False)
-    if not change.members and done.members is None:
-        if pauses and done.changed:
-            yield from outlasting_begun(store, Filter(job=done.id), done.at)
-        return done
-    states = {*OPEN} if pauses else {*OPEN} - {"scheduled"}
-    each = partial(_change_all, partial(_pause_member, store, change))
-    below = yield from _changing_below(store, done.id, states, each, waits=pauses)
-    if ended and not below:
+    everyone = change.members or done.members is not None
+    one = partial(_pause_member, store, change) if everyone else partial(_pause_part, store, done.id, change)
+    states, below = {*OPEN} if pauses else {*OPEN} - {"scheduled"}, {}
+    if everyone or (yield _with_members(store, [done.id])):
+        each, only_parts = partial(_change_all, one), pauses and not everyone
+        below = yield from _changing_below(store, done.id, states, each, waits=pauses, only_parts=only_parts)
+    changed = sum(member.changed for member in below.values())
+    if ended and not (below if everyone else changed):
         raise ended
-    if pauses:
+    if pauses and (everyone or changed):
         yield from outlasting_begun(store, Filter())
-    return replace(done, paused=pauses, members=sum(member.changed for member in below.values()))
+    elif pauses and done.changed:
+        yield from outlasting_begun(store, Filter(job=done.id), done.at)
+    return replace(done, paused=pauses, members=changed) if everyone or changed else done
 
 
 def pausing_queue(store: Store, queue: str, change: Pause) -> Plan[PauseResult]:
@@ -191,6 +198,18 @@ def _pause_member(store: Any, change: Pause | Resume, job_id: str) -> Steps[Paus
     return done
 
 
+@transaction()
+def _pause_part(store: Any, owner: str, change: Pause | Resume, job_id: str) -> Steps[PauseResult]:
+    """Pauses a part in the name of the job `owner`, or ends such a pause. A resume leaves the pauses of others alone."""
+    if isinstance(change, Resume):
+        found = yield from store.lock_pause(job_id, queue=False)
+        runs = [] if found else (yield from store.rows("run", Filter(job=job_id, limit=1)))
+        if paused_for(owner) not in {found and found[1].by, *(run.get("paused_by") for run in runs)}:
+            return PauseResult(job_id, paused=True, changed=False)
+    done: PauseResult = yield from store.change(job_id, type(change)(paused_for(owner), change.reason)).steps()
+    return done
+
+
 def _changing_below[T](  # noqa: PLR0913 - keywords
     store: Store,
     target: str,
@@ -198,6 +217,7 @@ def _changing_below[T](  # noqa: PLR0913 - keywords
     change: Callable[[Sequence[str]], Transaction[dict[str, T]]],
     *,
     waits: bool,
+    only_parts: bool = False,
     dry_run: bool = False,
 ) -> Plan[dict[str, T]]:
     """Changes the members in these states at all depths, after the job itself has changed. Returns the results by id.
@@ -209,13 +229,17 @@ def _changing_below[T](  # noqa: PLR0913 - keywords
 
     waits: before each further round, wait for the open transactions of running members, because they may add members or
         children. Do not set it in a caller's transaction, whose locks would then block later completions.
+    only_parts: change only the members and children that exist only for the job.
     """
     done, seen, running = dict[str, T](), {target}, {target}
     for first in chain([True], repeat(False)):
         for job_id in running if waits else ():
             yield transaction()(store.await_end)(job_id)
         pairs = yield from _below(store, target)
-        if not ((chosen := {member.job_id for _, member in pairs if member.state in states} - seen) or first):
+        chosen = {member.job_id for _, member in pairs if member.state in states} - seen
+        if chosen and only_parts:
+            chosen &= {*(yield transaction(reads=True)(parts_of)(store, target, ANY_NUMBER))}
+        if not (chosen or first):
             break
         done |= yield from _in_order(store, pairs, chosen, change, dry_run=dry_run)
         seen |= chosen

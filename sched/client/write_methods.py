@@ -72,12 +72,12 @@ class WriteMethods(Base):
             connection: stores the job in a transaction of yours. Pass an SQLAlchemy connection or session, or a connection of
                 psycopg, psycopg2 or sqlite3. The job exists once you commit. `AsyncClient` takes the asyncio versions of
                 SQLAlchemy and psycopg, and asyncpg.
-            key: a job key. While the job lives, and for at least 7 days, the same request with this job key returns
-                the same job, even a cancelled one, unless
-                `on_conflict` is "keep" or "replace". The job key of a cancelled schedule raises Conflict.
+            key: a job key. While the job lives, and for 7 days after its end, the same request with this job key returns
+                the same job, unless `on_conflict` is "keep" or "replace". If that job was cancelled, the submit raises Conflict.
             on_conflict: what to do if another job has this job key. "refuse" is the default: raise Conflict unless the request is the
                 same, apart from its `meta`. "keep" returns the other job while it waits or runs, even if its request differs.
                 "replace" cancels the other job and stores this one. If that job is running, it gets no further attempt, and this one waits for it.
+                This one also waits until the other job's clean-up has ended or is dead.
                 With `name`, "replace" creates the schedule, or updates it to this whole definition without losing or repeating a tick.
             max_delay: with "replace", the job is due at most this long after the first submit that it has replaced. From then on, a
                 submit usually gives its arguments to the job that waits, and returns that job.
@@ -108,7 +108,7 @@ class WriteMethods(Base):
 
         Raises:
             UsageError: an argument is invalid.
-            Conflict: the job key or name belongs to another request.
+            Conflict: the job key or name belongs to another request, or the job key to a cancelled job.
             Refused: a stored member is a schedule, or a member would close a cycle. It is NotFound if the member does not
                 exist. Nothing is stored.
             Unreachable: the store did not answer in time, or could not be reached. If `unknown` is true, the job may have been
@@ -156,8 +156,8 @@ class WriteMethods(Base):
 
             client.cancel(handler="send_invoice", arg={"invoice_id": 7}, dry_run=True)
 
-        Runs that wait, retry, sleep or are held end at once, and so do their own children, which `children` names in the
-        result. If the job has already ended, `nothing` is true in the result. A dead job
+        Runs that wait, retry, sleep or are held end at once, and so do the members and children that exist only for them. The
+        result names these in `members` and `children`. If the job has already ended, `nothing` is true in the result. A dead job
         stays dead, but one that blocks its order key is discarded. Filters select what `jobs` and `runs` list, except schedules.
         If the call is interrupted, the same call continues with the rest.
 
@@ -252,7 +252,9 @@ class WriteMethods(Base):
     def pause(
         self, target: str | JobRef, *, members: bool = False, by: str | None = None, reason: str | None = None
     ) -> Plan[PauseResult]:
-        """Pauses a job. No attempt of it starts after this call has returned. A running attempt continues.
+        """Pauses a job, with the members and children that exist only for it.
+
+        No attempt of these jobs starts after this call has returned. A running attempt continues.
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its job key.
@@ -273,9 +275,9 @@ class WriteMethods(Base):
     ) -> Plan[PauseResult]:
         """Resumes a paused job. The misfire policy of a schedule decides which of the missed ticks run.
 
-        A job that runs once starts now if it is late. If a job with `needs` was paused with `members`, this resumes all its paused
-        members, too. For the children of `ctx.call`, give `members` again. Takes the same arguments as `pause`, and raises the same
-        errors.
+        A job that runs once starts now if it is late. The members and children that its pause has paused are resumed with it. If a job
+        with `needs` was paused with `members`, this resumes all its paused members. If a parent was, give `members` again. Takes the same
+        arguments as `pause`, and raises the same errors.
         """
         return (yield from pausing(self.store, named(target), Resume(self._by(by), reason, members=members)))
 

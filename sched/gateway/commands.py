@@ -42,7 +42,7 @@ from rota.sched.model.edits import (
 )
 from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.model.inheritance import CHECKSUM
-from rota.sched.model.job import Call, NewJob
+from rota.sched.model.job import ORIGIN, Call, NewJob
 from rota.sched.model.names import HandlerRow, unambiguous
 from rota.sched.model.needs import check_size
 from rota.sched.model.request import Options, Submission, new_job
@@ -65,9 +65,10 @@ class SubmitCommand(NamedTuple):
 
     scope: separates the idempotency keys of different senders.
     user: the sender's RabbitMQ user, or "" if the message names none.
-    job_id: an id derived from the message, for on_conflict=keep or replace. In those modes, the key alone cannot
-        distinguish a redelivery from a new submit.
+    job_id: an id derived from the message, because a key in the body cannot distinguish a redelivery from a new submit.
+        Without on_conflict, only its end is derived (`ORIGIN`), because the same message may be new again once its key has expired.
     recipient: with `notify`, the sender's address. Its ids are still empty.
+    repeats: see `NewJob`.
     """
 
     submission: Submission
@@ -76,6 +77,7 @@ class SubmitCommand(NamedTuple):
     trace: str | None = None
     job_id: str | None = None
     recipient: Recipient | None = None
+    repeats: bool = False
 
     @property
     def handlers(self) -> set[str]:
@@ -142,13 +144,20 @@ def _no_constant(name: str) -> None:
 def _read_submit(body: dict[str, Any], delivery: Delivery, user: str) -> SubmitCommand:
     submission = _submission(body, user)
     job_id = None if body.get("on_conflict", "refuse") == "refuse" else _job_id(body, delivery, user)
+    repeats = body.get("key") is None
+    if not (job_id or repeats):
+        if delivery.properties.message_id:
+            digits = _digest(body, delivery, user)
+            job_id = f"{new_job_id()[: ORIGIN.start]}{digits[:3]}-{digits[3:15]}"
+        else:
+            repeats = delivery.redelivered
     if body.get("key") is None and body.get("name") is None:  # a name makes the submit idempotent as well
         submission.key = delivery.properties.message_id
         if not submission.key:
             raise UsageError("no job key: set the message_id property, or key in the body")
     trace = from_headers(delivery.properties.headers or {})
     recipient = _recipient(submission, delivery, user) if body.get("notify") else None
-    return SubmitCommand(submission, _scope(delivery, user), user, trace, job_id, recipient)
+    return SubmitCommand(submission, _scope(delivery, user), user, trace, job_id, recipient, repeats)
 
 
 def _recipient(submission: Submission, delivery: Delivery, user: str) -> Recipient:
@@ -415,7 +424,7 @@ def job_of(command: SubmitCommand, known: Mapping[str, HandlerRow]) -> NewJob:
     call, options = _resolved(command.submission, known)
     with following(command.trace):
         job = new_job(call, command.submission.when, scope=command.scope, submitter=command.user, **options)
-    return job if command.job_id is None else job._replace(id=command.job_id)
+    return job._replace(id=command.job_id or job.id, repeats=command.repeats)
 
 
 def _resolved(submission: Submission, known: Mapping[str, HandlerRow]) -> tuple[Call, Options]:

@@ -76,7 +76,7 @@ class PauseResult:
     by, at, reason: who paused it, when and why. `by` is None if a scheduler paused the job because it cannot compute the
         schedule.
     waits: whether the job waits for other jobs, its members.
-    members: the number of members that were paused or resumed with the job. None if the request did not include them.
+    members: the number of members that were paused or resumed with the job, including children. None if it has no such members.
     continues: the job runs once, and its attempt has begun. The pause stops only later attempts.
     """
 
@@ -116,6 +116,7 @@ class Cancelled:
     forbidden: with `members`, the number of unfinished members that go on, because the user of a `BrokerClient` may not change them.
     children: the ids of the jobs that were cancelled along, because they exist only for a `ctx.call` of a cancelled run. The numbers
         above do not count them.
+    members: the same for the jobs that exist only for the `needs` of a cancelled job, at all depths.
     """
 
     job: bool
@@ -127,11 +128,12 @@ class Cancelled:
     left_in_line: bool = False
     forbidden: int = 0
     children: tuple[str, ...] = ()
+    members: tuple[str, ...] = ()
 
     def to_json(self) -> dict[str, Any]:
-        """The keys are job, runs, asked and running, and children if there are any."""
+        """The keys are job, runs, asked and running, and children and members if there are any."""
         counts = {"job": self.job, "runs": self.runs, "asked": self.asked, "running": self.running}
-        return counts | ({"children": [*self.children]} if self.children else {})
+        return counts | {name: [*ids] for name in ("children", "members") if (ids := getattr(self, name))}
 
     @property
     def nothing(self) -> bool:
@@ -171,7 +173,7 @@ class Trigger(Change[Triggered]):
 class Pause(Change[PauseResult]):
     """Pauses a job, or with `queue` a whole queue. Schedulers do not claim paused jobs.
 
-    members: also pause the jobs that this job waits for, including any that are added later
+    members: pause all jobs that this job waits for, and not only those that exist only for it
         (`rota.sched.client.members.pausing`).
     """
 
@@ -189,9 +191,13 @@ class Resume(Change[PauseResult]):
 
 @dataclass(frozen=True, slots=True)
 class Cancel(Change[Cancelled]):
-    """Cancels a job and its live runs, or a single run (JOB@T). `running` also stops running runs."""
+    """Cancels a job and its live runs, or a single run (JOB@T). `running` also stops running runs.
+
+    own_members: also cancel the members that exist only for the job. False if the caller cancels all members itself.
+    """
 
     running: bool = False
+    own_members: bool = True
 
     def __post_init__(self) -> None:
         Change.__post_init__(self)

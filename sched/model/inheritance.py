@@ -32,6 +32,7 @@ class Inheritance(NamedTuple):
     dead, dead_handler: if the run descends from an `on_dead` job, the run whose death began that chain, and its
         handler. They keep `on_dead` from being called in an endless loop (see `Policy`).
     after_cancel: the run is the job of an `on_cancel`, or descends from one.
+    after_alert: the same for the `on_dead` of an app.
     """
 
     tenant: str | None
@@ -39,6 +40,7 @@ class Inheritance(NamedTuple):
     dead: str | None = None
     dead_handler: str | None = None
     after_cancel: bool | None = None
+    after_alert: bool | None = None
 
 
 INHERITANCE: ContextVar[Inheritance | None] = ContextVar("inheritance", default=None)

@@ -25,15 +25,17 @@ HISTORY_SECONDS = 14 * 86_400.0
 """A store keeps its history for this many seconds, until a scheduler stores another `history_keep`."""
 FORMER_SECONDS = 14 * 86_400
 """Users can still find a schedule by its name for this many seconds after it has ended."""
+ORIGIN = slice(20, None)
+"""The random end of a job's id. The copies of an AMQP command with a job key share it."""
 
 OnConflict = Literal["refuse", "keep", "replace"]
 """The action of a submit if another job has its key.
 
 refuse: returns that job if its request was the same, and raises Conflict otherwise. This applies while the job lives,
-    and at least for KEY_SECONDS.
+    and for KEY_SECONDS after its end. The key of a cancelled job raises Conflict, too.
 keep: returns the job if it has not ended, even if its request differs. Otherwise stores the new one.
-replace: cancels that job, and stores the new one. If an attempt of the old job is running, the new job waits for its
-    end, and the old job is not retried. For a schedule with a name, updates the schedule that has this name.
+replace: cancels that job, and stores the new one. The new job waits for a running attempt of the old job, which is
+    not retried, and for its clean-up. For a schedule with a name, updates the schedule that has this name.
 """
 
 
@@ -185,7 +187,7 @@ class NewJob(NamedTuple):
 
     args: the arguments as JSON text.
     request: a hash of the request. A repeated request has the same hash. Empty if the job has neither a key nor a name.
-    key, scope: make the submit idempotent while the job lives, and at least for KEY_SECONDS.
+    key, scope: make the submit idempotent while the job lives, and for KEY_SECONDS after its end.
     name: makes the submit idempotent for the lifetime of the job.
     submitter: the AMQP user who sent the job, or "" if the message does not say. None for jobs from Python, the command line and
         handlers.
@@ -197,6 +199,8 @@ class NewJob(NamedTuple):
         time. `submit_jobs` puts the job in its line.
     continues: a running job. This job goes right behind it in the line (`rota.sched.model.order.Continuing`).
     signal, max_delay: as for `Client.submit`. The signal's key is empty unless the submit has given one.
+    repeats: a job with this key stems from the same request, as from the same row of a file. So the submit returns that
+        job even if it was cancelled.
     """
 
     id: str
@@ -220,6 +224,7 @@ class NewJob(NamedTuple):
     continues: str | None = None
     signal: NewSignal | None = None
     max_delay: float | None = None
+    repeats: bool = False
 
     @property
     def waiting_due(self) -> str | None:
@@ -251,8 +256,8 @@ class JobRef(_Typed):
     id: the job's id.
     duplicate: the submit has returned an existing job with the same job key or name, without changing it. It is
         false if an upsert has created or changed its schedule.
-    cancelled: if the existing job was cancelled before it began, a text that says who cancelled it, when and why. That
-        job will not run.
+    cancelled: if the existing job was cancelled, a text that says who cancelled it, when and why. That job will not run.
+        Only a repetition gets such a job, as in a handler's retry. A new submit raises Conflict.
     """
 
     id: str
@@ -280,7 +285,8 @@ def repetition(
 ) -> JobRef | Conflict:
     """Returns the result of submitting a job whose key, name or id already belongs to a stored job.
 
-    If the request is the same, the new job is a duplicate. Otherwise it is a conflict.
+    If the request is the same, the new job is a duplicate. Otherwise it is a conflict. So is a new request for a
+    cancelled job, which would never run.
 
     known: the id of the stored job.
     request: the hash of its request. None if only the id is known.
@@ -303,5 +309,10 @@ def repetition(
         return Conflict(
             f"{what} belongs to schedule {known}, which no longer exists: {cancelled}. Use another job key, or a name, "
             "which is free again as soon as its schedule is gone"
+        )
+    if cancelled is not None and not (job.repeats or known[ORIGIN] == job.id[ORIGIN]):
+        return Conflict(
+            f"{what} belongs to job {known}, which will not run: {cancelled}. Use another job key, or give "
+            'on_conflict="keep", which takes the key of an ended job'
         )
     return JobRef(known, duplicate=True, cancelled=cancelled)

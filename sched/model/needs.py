@@ -142,6 +142,11 @@ class BatchMember:
         return self._returns.load_typed(result) if self._returns else result
 
 
+def paused_for(job_id: str) -> str:
+    """The name in which the pause of a job pauses its own members and children. The job's resume ends only these pauses."""
+    return f"job {job_id}"
+
+
 _USED_UP = deque[object](maxlen=100)
 """The latest iterators in `needs`. Python cannot distinguish one that is used up from an empty one."""
 

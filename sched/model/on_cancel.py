@@ -11,7 +11,7 @@ because a cancel spares a child for which another job waits.
 import hashlib
 import uuid
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any
 
@@ -50,7 +50,7 @@ class CancelledRun(ReportedRun):
 
     @property
     def replaced(self) -> bool:
-        """Whether a submit with `on_conflict="replace"` has cancelled it. The new job may be running already."""
+        """Whether a submit with `on_conflict="replace"` has cancelled it. The new job starts after the clean-up."""
         return REPLACES in self.reason
 
 
@@ -68,7 +68,7 @@ def clean_up_for(run: Run, rows: Sequence[Announced], *, has_steps: bool) -> New
     """Returns the clean-up of a run that has just ended with one of the OUTCOMES. None if it gets none.
 
     To prevent endless loops, a clean-up and its descendants get none themselves (`Policy.after_cancel`). The death of
-    a clean-up calls `on_dead`, unless the cancelled run descends from an `on_dead` job.
+    a clean-up calls the same `on_dead` handlers as a job that the cancelled run has submitted.
 
     has_steps: a redrive and a pause can turn a run back into a job. Only its steps then show that it has begun.
     """
@@ -78,4 +78,5 @@ def clean_up_for(run: Run, rows: Sequence[Announced], *, has_steps: bool) -> New
         return None
     fields = {"reason": run.reason or run.state, "cancelled_at": run.ended_at, "began": began, "expired": expired}
     own = Policy(clean_up=True, after_cancel=True, dead=run.reported_death, dead_handler=run.reported_handler)
+    own = replace(own, after_alert=policy_of(run).get("after_alert"))
     return report(run, to, fields, own)._replace(id=clean_up_id(run._asdict()))

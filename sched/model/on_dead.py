@@ -1,6 +1,6 @@
-"""Builds the job that calls the user's `on_dead` handler when a run dies. Pure.
+"""Builds the jobs that call the user's `on_dead` handlers when a run dies. Pure.
 
-A store adds the job in the transaction that marks the run as dead. The function `rota.react_to_death` of the Postgres
+A store adds the jobs in the transaction that marks the run as dead. The function `rota.react_to_death` of the Postgres
 store repeats these rules in SQL, and `conformance/on_dead.py` compares the stores.
 """
 
@@ -65,13 +65,15 @@ class DeadRun(ReportedRun):
     log: list[dict[str, Any]] = field(default_factory=list)
 
 
-def reaction(handler: str, queue: str, rows: Sequence[Announced], own: str, whole: str) -> Mapping[str, str] | None:
+def reaction(
+    handler: str, queue: str, rows: Sequence[Announced], own: str = "", whole: str = ""
+) -> Mapping[str, str] | None:
     """Returns the `handler`, `queue` and `parameter` of the `on_dead` or `on_cancel` for a run. None if there is none.
 
     The run belongs to the app that has announced its handler. If no app has, it belongs to the app that serves its
     queue. The handler's own takes precedence over the app's, which is read from the app's latest announcement.
 
-    own, whole: the keys of these two in the option `on_dead` (`Handler.options`).
+    own, whole: the keys of these two in the option `on_dead` (`Handler.options`). An empty key leaves that one out.
     """
     related = [row for row in rows if row.name == handler or queue in row.queues]
     if not related:
@@ -83,18 +85,24 @@ def reaction(handler: str, queue: str, rows: Sequence[Announced], own: str, whol
     return its or next(filter(None, latest), None)
 
 
-def job_for(run: Run, rows: Sequence[Announced], *, recovered: bool = False) -> NewJob | None:
-    """Returns the `on_dead` job for a dead run. None if there is no `on_dead` for it.
+def jobs_for(run: Run, rows: Sequence[Announced], *, recovered: bool = False) -> list[NewJob]:
+    """Returns the jobs for the `on_dead` of a dead run's handler, and for that of its app, the *alert*.
 
-    To prevent endless loops, it is also None if the run is an `on_dead` job itself, or was submitted by one, directly
-    or through other jobs. `run.reported_death` then names the run whose death began the chain.
+    A run *follows* a death if it is an `on_dead` job, or was submitted by one, directly or through other jobs.
+    `run.reported_death` then names the dead run. To prevent endless loops, such a run calls no handler's `on_dead`. It
+    calls the alert, unless it descends from an alert. The alert never hears of a run of its own handler.
 
     recovered: the run that `run.reported_death` names has since succeeded, or its history is gone. This death is then
         reported as a new one.
     """
-    to = reaction(run.handler, run.queue, rows, "own", "app")
-    if (run.reported_death is not None and not recovered) or to is None:
-        return None
+    own, alert = reaction(run.handler, run.queue, rows, own="own"), reaction(run.handler, run.queue, rows, whole="app")
+    follows = run.reported_death is not None and not recovered
+    targets = [own] if own and not follows else []
+    loops = follows and policy_of(run).get("after_alert")
+    if alert and alert not in targets and alert["handler"] != run.handler and not loops:
+        targets.append(alert)
+    if not targets:
+        return []
     error = json.loads(run.errors or "[]")[-1:] or [{}]
     fields = {
         "reason": run.reason,
@@ -106,7 +114,8 @@ def job_for(run: Run, rows: Sequence[Announced], *, recovered: bool = False) -> 
         "traceback": error[0].get("traceback"),
         **({"log": error[0][LOG]} if LOG in error[0] else {}),
     }
-    return report(run, to, fields, Policy(dead=str(run.key), dead_handler=run.handler))
+    policy = Policy(dead=str(run.key), dead_handler=run.handler)
+    return [report(run, to, fields, replace(policy, after_alert=to == alert or None)) for to in targets]
 
 
 def report(run: Run, to: Mapping[str, str], fields: Mapping[str, Any], own: Policy) -> NewJob:

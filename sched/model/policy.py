@@ -31,7 +31,18 @@ TIES = {
 In requests, and in the rows that users see, these fields are part of the policy. `to_columns` and `from_columns`
 convert between the two forms.
 """
-_NOTES = (*TIES, "meta", "outcomes", "timers", "first_submit", "unread", "child", "clean_up", "after_cancel")
+_NOTES = (
+    *TIES,
+    "meta",
+    "outcomes",
+    "timers",
+    "first_submit",
+    "unread",
+    "child",
+    "clean_up",
+    "after_cancel",
+    "after_alert",
+)
 
 
 class _DefaultCount(int):
@@ -118,8 +129,8 @@ class Policy:
         job has ended (`rota.sched.store.common.on_conflict`).
     meta: context from the submitting code, such as a request id (`rota.sched.model.inheritance`).
     dead: set for an `on_dead` job, and for the jobs that descend from it. It names the run whose death began the chain.
-        To prevent endless loops, such a job's own death calls no `on_dead`, unless the named run has since succeeded
-        (`rota.sched.model.on_dead`).
+        To prevent endless loops, such a job's own death calls no handler's `on_dead`, unless the named run has since
+        succeeded (`rota.sched.model.on_dead`).
     dead_handler: the handler of the run in `dead`. When a later run of this handler submits jobs, they get that later
         run as `dead`. For example, each `poll` submits the next, and `on_dead` restarts the chain. Once a restarted
         `poll` has succeeded, the next death in the chain calls `on_dead` again.
@@ -134,6 +145,8 @@ class Policy:
     child: a `ctx.call` has submitted the job. Its parent acts on its result, which therefore must not change on the way.
     clean_up: the job calls an `on_cancel` handler (`rota.sched.model.on_cancel`).
     after_cancel: set for a clean-up, and for the jobs that descend from it. To prevent endless loops, they get no clean-up.
+    after_alert: set for the job of an app's `on_dead`, and for the jobs that descend from it. To prevent endless loops, their
+        deaths do not call the app's `on_dead` either, unless the run in `dead` has since succeeded.
     """
 
     retry: Mapping[str, Any] | None = None
@@ -154,6 +167,7 @@ class Policy:
     child: bool | None = None
     clean_up: bool | None = None
     after_cancel: bool | None = None
+    after_alert: bool | None = None
 
     def __bool__(self) -> bool:
         return self is not NO_POLICY and self != NO_POLICY

@@ -179,7 +179,11 @@ def _with_context(own: Policy, call: Call, when: When, meta: object) -> Policy:
         {"trace": current(), "meta": carried(call, meta), "after_cancel": inherited and inherited.after_cancel}
     )
     if inherited and inherited.dead:
-        context |= {"dead": inherited.dead, "dead_handler": inherited.dead_handler}
+        context |= {
+            "dead": inherited.dead,
+            "dead_handler": inherited.dead_handler,
+            "after_alert": inherited.after_alert,
+        }
     return replace(own, **context) if context else own
 
 

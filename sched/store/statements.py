@@ -251,8 +251,8 @@ class Statements(Protocol):
         The next pause or resume of the waiter (`write_pause`) removes the note.
         """
 
-    def paused_with_members(self, ids: Sequence[str]) -> Steps[set[str]]:
-        """The jobs among `ids` that are paused together with their members (`note_members_paused`)."""
+    def paused_waiters(self, ids: Sequence[str]) -> Steps[dict[str, bool]]:
+        """The paused jobs among `ids`, each with whether all its members are paused with it (`note_members_paused`)."""
 
     def lock_waiters(self, ids: Sequence[str]) -> Steps[dict[str, bool]]:
         """Locks the jobs that still wait for members. Returns for each job whether it still waits.

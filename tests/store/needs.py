@@ -17,6 +17,7 @@ from rota.sched.model.access import Right, Sender
 from rota.sched.model.attempts import NO_RESULT, End
 from rota.sched.model.edits import Pause, Resume
 from rota.sched.model.job import Call
+from rota.sched.model.names import HandlerRow
 from rota.sched.model.needs import Edge
 from rota.sched.model.request import Submission, new_job
 from rota.sched.store.common.needs import waiters
@@ -679,3 +680,79 @@ def test_a_death_blocks_only_the_jobs_that_need_its_success(batches: Batches, *,
         if regardless
         else ("It waits for 3 of 3 jobs; one is dead.", f"rota redrive {batches.id_of('a')}")
     )
+
+
+def _with_parts(batches: Batches) -> tuple[str, dict[str, str]]:
+    """Submits a job that needs the chain a, b, the keyed job k, and s, which another job needs, too. Returns the ids."""
+    chain = Submission(_call("b"), needs=[_call("a")])
+    last = batches.submit(chain, Submission(_call("k"), key="k"), "s")
+    ids = {row["handler"]: row["id"] for row in batches.client.jobs()}
+    batches.client.submit(_call("other"), needs=[ids["s"]])
+    return last, ids
+
+
+@pytest.mark.parametrize("claimed", [False, True])
+@pytest.mark.parametrize("by_filter", [False, True])
+def test_a_cancel_reaches_the_members_that_exist_only_for_the_job(batches, by_filter, claimed):
+    last, ids = _with_parts(batches)
+    published = batches.house.claim(batches.scheduler) if claimed else []
+    done = batches.client.cancel(handler="last") if by_filter else batches.client.cancel(last)
+    assert sorted(done.members) == sorted([ids["a"], ids["b"]])
+    assert {batches.client.get(each).state for each in done.members} == {"cancelled"}
+    begun = [run.handler for run in batches.house.begin(batches.worker, *published)] if claimed else batches.start()
+    assert sorted(begun) == ["k", "s"]
+
+
+def test_a_running_member_of_a_cancelled_job_gets_no_further_attempt(batches):
+    last = batches.submit("a")
+    batches.start()
+    assert batches.client.cancel(last).members == (batches.id_of("a"),)
+    batches.end("a", "retry", redispatch=True)
+    assert (batches.start(), batches.client.get(batches.id_of("a")).state) == ([], "cancelled")
+
+
+def test_a_pause_reaches_the_same_members_and_a_resume_ends_only_that_pause(batches):
+    last, ids = _with_parts(batches)
+    batches.client.pause(ids["b"], by="bob")
+    batches.client.resume(ids["a"])
+    assert (batches.client.pause(last).members, batches.start()) == (1, ["k", "s"])
+    assert (batches.client.resume(last).members, batches.start()) == (1, ["a"])
+    assert batches.client.get(ids["b"]).job["paused_by"] == "bob"
+
+
+def test_a_resume_reaches_a_member_that_was_added_or_has_become_shared_during_the_pause(batches):
+    last = batches.submit("a", "r")
+    batches.start()
+    assert batches.client.pause(last).members == 2
+    batches.add("a", "x")
+    batches.add("a", "k", key="k")
+    batches.end("r", "retry", redispatch=True)
+    batches.client.submit(_call("other"), needs=[batches.id_of("r")])
+    assert batches.start() == ["k"]
+    assert (batches.client.resume(last).members, batches.start()) == (3, ["r", "x"])
+
+
+def test_a_resume_frees_the_members_of_a_job_that_has_ended_during_its_pause(batches):
+    last = batches.submit("a", Submission(_call("k"), key="k"))
+    batches.client.pause(last)
+    batches.client.cancel("k")
+    assert (batches.client.get(last).state, batches.start()) == ("cancelled", [])
+    assert (batches.client.resume(last).members, batches.start()) == (1, ["a"])
+
+
+def test_a_new_batch_starts_after_the_clean_ups_of_the_members_that_it_replaces(batches):
+    tidy = {"on_dead": {"own_cancel": {"handler": "tidy", "queue": "mail", "parameter": "run"}}}
+    rows = [HandlerRow("a", "shop", "mail", {}, tidy), HandlerRow("tidy", "shop", "mail", {}, {})]
+    batches.house.run(batches.store.declare(batches.worker, rows, ["mail"]))
+    batches.submit("a", key="batch")
+    batches.submit("b", key="batch", on_conflict="replace")
+    assert batches.start() + batches.start() == ["tidy"]
+    batches.end("tidy")
+    assert batches.start() + batches.start() == ["b"]
+
+
+def test_a_member_under_the_key_of_a_cancelled_job_is_refused(batches):
+    batches.client.cancel(batches.client.submit(_call("k"), key="k"))
+    with pytest.raises(Conflict, match="which will not run"):
+        batches.submit(Submission(_call("k"), key="k"))
+    assert not [*batches.client.jobs()]

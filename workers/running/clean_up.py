@@ -15,8 +15,8 @@ from rota.sched.base.storable import loads
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.children import Outcome, outcomes_of
 from rota.sched.model.needs import ADDED, OPEN
-from rota.sched.model.on_cancel import OUTCOMES, clean_up_id
-from rota.sched.store.common.children import rows_of
+from rota.sched.model.on_cancel import OUTCOMES
+from rota.sched.store.common.clean_ups import live_clean_ups
 from rota.sched.store.common.needs.graph import left_of
 from rota.sched.store.common.needs.waiters import RESULT_PAGE, START
 from rota.sched.store.transaction import Steps, Work, transaction
@@ -73,9 +73,8 @@ def _await_children(store: Any, call_id: str, since: str) -> Steps[None]:
     """A dead job has stopped, so it holds up nothing. Nor does a child that runs on for other jobs."""
     states = yield from left_of(store, call_id, (*OPEN, *OUTCOMES))
     awaited = [f"job {job} has not stopped" for job, state in states.items() if state in OPEN]
-    clean_ups = [] if awaited else [*map(clean_up_id, (yield from rows_of(store, "history", [*states])))]
-    for kind, column in (("job", "id"), ("run", "job_id")):  # in the order in which a job moves
-        awaited += [f"clean-up {row[column]} has not ended" for row in (yield from rows_of(store, kind, clean_ups))]
+    if not awaited:
+        awaited = [f"clean-up {job} has not ended" for job in (yield from live_clean_ups(store, states)).values()]
     if awaited:
         age = seconds_between(since, rfc3339((yield from store.clock())))
         why = f"it waits for the children of the cancelled run, and {awaited[0]} yet"

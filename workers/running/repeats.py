@@ -16,12 +16,17 @@ lazy from rota.workers.attempts.attempt import Attempt
 lazy from rota.workers.commits.connection_pools import Pools
 
 
-def needs_receipt(job: NewJob) -> bool:
-    """A job's own key says what a repetition does. But it covers no signal, and refuses another time, as from the clock."""
+def needs_receipt(job: NewJob, *, hosted: bool) -> bool:
+    """With `on_conflict`, a job's own key says what a repetition does, except for its signal.
+
+    Without it, the key refuses another time, as from the clock, and a job that was cancelled since.
+
+    hosted: a task of Celery or Django submits the job. Celery gives each message a key, and handles a cancelled one itself.
+    """
     if job.signal:
         return not job.signal.key
     timed = isinstance(job.when, Once) and job.when.at is not None
-    return not job.name and (job.key is None or (timed and job.on_conflict == "refuse"))
+    return not job.name and (job.key is None or (job.on_conflict == "refuse" and (timed or not hosted)))
 
 
 def call_of(job: NewJob) -> list[Any]:

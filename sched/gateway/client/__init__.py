@@ -206,6 +206,7 @@ class BrokerClient:
             answer["running"],
             forbidden=answer.get("forbidden", 0),
             children=tuple(answer.get("children", ())),
+            members=tuple(answer.get("members", ())),
         )
 
     async def signal(self, target: str | JobRef, name: str, value: Any = None, *, key: str | None = None) -> Signalled:

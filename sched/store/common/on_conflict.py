@@ -12,6 +12,7 @@ then block the end of the running attempt. Instead, it stores two facts in separ
 - The job is the *runner* of the key. Each new job of the key waits until that job has ended (`Policy.after`).
 
 If members or children of the replaced job are running, the new job and its members wait for all of these (`barrier_of`).
+They also wait for the clean-ups of all these jobs (`limits/admission.py`).
 
 With `on_conflict="keep"`, a dead job loses its key to the next job. A redrive gives the key back (`redrive.py`).
 """
@@ -24,6 +25,7 @@ from rota.sched.model.edits import Cancel
 from rota.sched.model.job import JobRef, NewJob, replacing
 from rota.sched.model.limits.gates import barrier_of
 from rota.sched.store.common.changes import discard_if_blocking
+from rota.sched.store.common.clean_ups import live_clean_ups
 from rota.sched.store.common.debounce import with_deadline
 from rota.sched.store.common.needs.graph import parts_of, pass_on_end
 lazy from rota.sched.store.protocol import Store
@@ -54,27 +56,29 @@ def take_over(store: Store, job: NewJob, *, repeated: bool) -> Steps[JobRef | Ne
         else:
             yield from discard_if_blocking(store, former, None, Cancel(*replacing(job.id)).why)
     before = yield from store.runner(job)
-    if former is not None and (yield from _waits_for_parts(store, former, job.id, before)):
+    waits = before is not None and (yield from store.has_future(before))
+    if former is not None and (yield from _needs_barrier(store, former, job.id, before)):
         return job._replace(policy=replace(job.policy, after=barrier_of(job.id)))
-    if before is None or not (yield from store.has_future(before)):
-        return job
-    return job._replace(policy=replace(job.policy, after=before))
+    return job._replace(policy=replace(job.policy, after=before)) if waits else job
 
 
-def _waits_for_parts(store: Store, former: str, replacement: str, runner: str | None) -> Steps[bool]:
-    """Whether members or children of a replaced job are still running, or those of a job that it had replaced itself.
+def _needs_barrier(store: Store, former: str, replacement: str, runner: str | None) -> Steps[bool]:
+    """Whether a replacement has to wait for more than the runner: for running members or children, or for clean-ups.
 
-    If so, notes all running jobs of the key under the new replacement, where its barrier finds them.
+    These belong to the replaced job, or to one that it had replaced itself. If so, this notes all jobs that still run or
+    clean up under the new replacement, where its barrier finds them.
     """
-    noted = yield from store.replaced_by([former, replacement])
-    if not noted.keys() - {runner, former}:
-        return False
-    live = []
-    for job_id in sorted({*noted, runner or former}):
+    jobs = {*(yield from store.replaced_by([former, replacement])), former, runner or former}
+    live = set()
+    for job_id in sorted(jobs):
         if (yield from store.has_future(job_id)):
-            live.append(job_id)
-            yield from store.note_replaced(job_id, replacement)
-    return bool({*live} - {runner})
+            live.add(job_id)
+    cleaning = yield from live_clean_ups(store, jobs - live)
+    if not (cleaning or live - {runner}):
+        return False
+    for job_id in sorted({*live, *cleaning}):
+        yield from store.note_replaced(job_id, replacement)
+    return True
 
 
 def _keeps_events(store: Store, known: str, job: NewJob) -> Steps[bool]:
@@ -108,6 +112,8 @@ def _replace(store: Store, known: str, replacement: str) -> Steps[None]:
         if not (done.job or done.runs) and (yield from store.is_there(part)):
             yield from store.note_replaced(part, replacement)
             yield from discard_if_blocking(store, part, None, change.why)
+    for part in sorted((yield from live_clean_ups(store, parts))):
+        yield from store.note_replaced(part, replacement)
     yield from pass_on_end(store, [known])
 
 

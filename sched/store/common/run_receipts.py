@@ -2,6 +2,7 @@
 
 Each leaves a *receipt*: a row among the idempotency keys, which has the id of the job, and lasts while the handler's run
 is live or dead. The receipt of a cancelled job is void, because a handler may cancel a job and submit it again.
+That does not apply to a job with a key, which a cancelled job keeps.
 """
 
 import hashlib
@@ -10,15 +11,19 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from rota.sched.base import sealing
+from rota.sched.base.errors import Refused
 from rota.sched.model.job import JobRef, NewJob
 from rota.sched.model.steps import Signalled
 from rota.sched.store.common.submit import all_or_none, submit_jobs
 from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.sched.store.views import Filter
+from rota.sched.timing.schedule import Once
 lazy from rota.sched.base.ids import RunKey
 
 SNOOZE = "snooze"
 """The key of the receipt that has the fence of a run's latest snooze. It is part of the keys of the run's other receipts."""
+_REFUSED = ""
+"""A receipt has this instead of an id if the store has refused its submit."""
 
 
 class Receipts(NamedTuple):
@@ -59,12 +64,22 @@ def submit_once(
     def steps() -> Steps[list[JobRef]]:
         keys = yield from receipts.keys(store, ids)
         kept = yield from store.keep_receipts(receipts.run, {key: each for each, key in keys.items()}, replace=False)
-        earlier = {each: kept[key] for each, key in keys.items() if kept[key] != each}
+        earlier = {each: kept[key] for each, key in keys.items() if kept[key] not in {each, _REFUSED}}
         ended = (yield from store.rows("history", Filter(jobs=[*earlier.values()], limit=None))) if earlier else ()
-        void = {row["job_id"] for row in ended if row["outcome"] == "cancelled"}
-        refs = {each: JobRef(job, duplicate=True) for each, job in earlier.items() if job not in void}
+        why = {row["job_id"]: f"{row['reason']} ({row['ended_at']})" for row in ended if row["outcome"] == "cancelled"}
+        keyed = {job.id for job in jobs if job.key and job.on_conflict == "refuse" and isinstance(job.when, Once)}
+        refs = {
+            each: JobRef(job, duplicate=True, cancelled=why.get(job))
+            for each, job in earlier.items()
+            if job not in why or each in keyed
+        }
         if new := [job for job in jobs if job.id not in refs]:
-            stored = yield from (all_or_none(submit_jobs(store, new, **how)) if refs else submit).steps()
+            try:
+                stored = yield from (all_or_none(submit_jobs(store, new, **how)) if refs else submit).steps()
+            except Refused:  # the handler may catch this, and commit its own transaction
+                unused = {keys[job.id]: _REFUSED for job in new if job.id in keys}
+                yield from store.keep_receipts(receipts.run, unused, replace=True) if unused else ()
+                raise
             answers = {job.id: ref for job, ref in zip(new, stored, strict=True)}
             if others := {
                 keys[each]: ref.id for each, ref in answers.items() if each in keys and ref.id != kept[keys[each]]

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 from rota.sched.model.attempts import Begun, End, EndKind
 from rota.sched.model.dead import DeadFilter, Redrive
+from rota.sched.model.edits import Cancel
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.on_cancel import clean_up_id
 from rota.sched.model.policy import Policy
@@ -96,7 +97,7 @@ def test_a_batch_of_cancels_stores_a_clean_up_for_each_job_and_run_that_has_an_o
     house.submit(house.job(handler="plain"), *(house.job(policy=Policy(meta={"n": n})) for n in (2, 3)))
     targets = [(row["id"], None) for row in house.find("job")]
     targets += [(row["job_id"], row["scheduled_for"]) for row in house.find("run")]
-    assert len(house.run(cancel_idle(house.store, targets, Filter(limit=None), "over"))) == 6
+    assert len(house.run(cancel_idle(house.store, targets, Filter(limit=None), Cancel("me@here")))) == 6
     found = {row["policy"]["meta"]["n"]: row["args"]["run"]["began"] for row in _clean_ups(house)}
     assert found == {0: True, 1: False, 2: False, 3: False}
 
@@ -109,6 +110,46 @@ def test_a_replaced_job_gets_a_clean_up(house: House) -> None:
     assert _have_begun(house) == [False]
     _end(house, run, "retry")
     assert sorted(_have_begun(house)) == [False, True]
+
+
+def _start(house: House, scheduler: int, worker: int) -> list[Begun]:
+    published = [*house.claim(scheduler), *house.claim(scheduler)]
+    return house.begin(worker, *published) if published else []
+
+
+@pytest.mark.parametrize("end", ["succeeded", "dead"])
+@pytest.mark.parametrize("old", ["sleeping", "running", "cancelled"])
+def test_a_replacement_starts_after_the_clean_up(house: House, old: str, end: EndKind) -> None:
+    scheduler, worker = house.join(), _declare(house, own_cancel="tidy")
+    house.submit(first := house.job(key="k"))
+    (run,) = _start(house, scheduler, worker)
+    if old != "running":
+        _end(house, run, "snooze", 3600.0)
+    if old == "cancelled":
+        house.cancel(first.id)
+    house.submit(new := house.job(key="k", on_conflict="replace"))
+    if old == "running":
+        assert _start(house, scheduler, worker) == []
+        _end(house, run, "retry")
+    (tidy,) = _start(house, scheduler, worker)
+    _end(house, tidy, "retry")
+    house.keep_house()
+    (tidy,) = _start(house, scheduler, worker)
+    waits = house.shown(new.id).runs[0]["waits"]
+    assert (tidy.handler, waits["job"], waits["ended"]) == ("tidy", tidy.key.job_id, False)
+    _end(house, tidy, end)
+    assert [each.key.job_id for each in _start(house, scheduler, worker)] == [new.id]
+
+
+def test_each_later_replacement_waits_for_the_clean_up_of_the_first_job(house: House) -> None:
+    scheduler, worker = house.join(), _declare(house, own_cancel="tidy")
+    house.submit(house.job(key="k", when=after("1h")))
+    for _ in range(3):
+        house.submit(last := house.job(handler="plain", key="k", on_conflict="replace"))
+        house.keep_house()
+    (tidy,) = _start(house, scheduler, worker)
+    _end(house, tidy, "succeeded")
+    assert (tidy.handler, [each.key.job_id for each in _start(house, scheduler, worker)]) == ("tidy", [last.id])
 
 
 def test_the_cancel_of_a_schedule_cleans_up_its_runs_but_not_its_next_tick(house: House) -> None:
@@ -167,6 +208,6 @@ def test_a_job_that_stems_from_a_cancel_gets_no_clean_up_but_its_death_is_report
 
 def test_the_clean_up_of_a_job_that_stems_from_a_death_stems_from_it_too(house: House) -> None:
     _declare(house, own_cancel="tidy")
-    _end(house, _begun(house, policy=Policy(dead="a run", dead_handler="pay")), "cancelled")
+    _end(house, _begun(house, policy=Policy(dead="a run", dead_handler="pay", after_alert=True)), "cancelled")
     (job,) = _clean_ups(house)
-    assert (job["policy"]["dead"], job["policy"]["dead_handler"]) == ("a run", "pay")
+    assert [job["policy"][name] for name in ("dead", "dead_handler", "after_alert")] == ["a run", "pay", True]

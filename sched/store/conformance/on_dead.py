@@ -39,7 +39,7 @@ def _death(house: House, **fields: Any) -> list[str]:
     house.submit(job)
     (dispatch,) = (each for each in house.claim(house.join()) if each.job_id == job.id)
     _kill(house, house.begin(house.join("worker"), dispatch)[0])
-    return [row["handler"] for row in _reports(house)]
+    return sorted(row["handler"] for row in _reports(house))
 
 
 def test_each_death_stores_one_job_with_the_run_its_arguments_and_its_error(house: House) -> None:
@@ -133,11 +133,11 @@ def test_an_unknown_handler_is_reported_to_the_app_that_serves_its_queue(house: 
     assert report["args"]["dead"]["error_type"] is None
 
 
-def test_the_on_dead_of_the_handler_comes_before_that_of_its_app_and_namesakes_do_not_count(house: House) -> None:
+def test_the_handler_and_its_app_both_hear_of_a_death_and_namesakes_do_not_count(house: House) -> None:
     _declare(house, own="refund", whole="alert")
     _declare(house, name="plain", whole="alert")
     _declare(house, app="crm", queue="crm", own="page")
-    assert _death(house) == ["refund"]
+    assert _death(house) == ["alert", "refund"]
     assert _death(house, handler="plain") == ["alert"]
     assert _death(house, queue="crm") == ["page"]
 
@@ -153,15 +153,27 @@ def test_a_version_that_was_rolled_back_does_not_decide_who_hears_of_a_death(hou
     _declare(house, own="refund")
     house.bed.pass_time(11)
     new = _declare(house, name="other", whole="alert")
-    assert _death(house) == ["refund"]
+    assert _death(house) == ["alert", "refund"]
     house.run(house.store.leave(new))
     assert _death(house) == ["refund"]
     assert _death(house, handler="other") == []
 
 
-def test_a_job_that_stems_from_a_death_causes_no_other(house: House) -> None:
-    _declare(house, own="send", whole="send")
-    assert _death(house, policy=Policy(dead="a run")) == []
+def test_only_the_app_hears_of_a_job_that_stems_from_a_death(house: House) -> None:
+    _declare(house, own="refund", whole="alert")
+    assert _death(house, policy=Policy(dead="a run")) == ["alert"]
+    assert [row["policy"]["after_alert"] for row in _reports(house)] == [True]
+
+
+def test_the_app_hears_neither_of_its_own_job_nor_of_what_that_has_submitted(house: House) -> None:
+    _declare(house, own="refund", whole="alert")
+    assert _death(house, handler="alert") == []
+    assert _death(house, policy=Policy(dead="a run", after_alert=True)) == []
+
+
+def test_a_handler_that_is_the_on_dead_of_both_gets_one_job(house: House) -> None:
+    _declare(house, own="alert", whole="alert")
+    assert _death(house) == ["alert"]
 
 
 @pytest.mark.parametrize("kind", ["dead", "cancelled", "succeeded"])

@@ -78,6 +78,23 @@ def test_a_key_holds_for_as_long_as_its_job_lives(house: House, state: Any, scop
         house.keep_house()
 
 
+@pytest.mark.parametrize("keeps_house", [False, True])
+def test_a_key_holds_for_seven_days_after_the_end_of_its_job(house: House, keeps_house: bool) -> None:
+    house.submit(first := house.job(key="k"))
+    house.bed.pass_time(2 * KEY_SECONDS)
+    house.keep_house()
+    (run,) = house.begin(house.join("worker"), *house.claim(house.join()))
+    house.run(house.store.settle([End(run.key, run.fence, "succeeded")]))
+    for _ in range(3):
+        house.bed.pass_time(KEY_SECONDS / 3 - 60)
+        if keeps_house:
+            house.keep_house()
+        assert house.submit(house.job(key="k")) == [JobRef(first.id, duplicate=True)]
+        assert house.shown("k").id == first.id
+    house.bed.pass_time(240)
+    assert house.submit(second := house.job(key="k")) == [JobRef(second.id, duplicate=False)]
+
+
 def test_a_key_repeated_in_a_batch_is_stored_once(house: House) -> None:
     first, other = house.job(key="a"), house.job(key="b")
     answers = house.submit(first, house.job(key="a", request="another"), other, house.job(key="a"), house.job())
@@ -119,15 +136,18 @@ def test_a_schedule_with_a_cancelled_run_is_still_a_duplicate(house: House) -> N
         assert house.stored() == left
 
 
-@pytest.mark.parametrize("claimed", [False, True])
-def test_a_duplicate_of_a_cancelled_job_says_so(house: House, claimed: bool) -> None:
-    scheduler = house.join()
-    first = house.job(key="k")
-    house.submit(first)
-    if claimed:
-        house.claim(scheduler)
+@pytest.mark.parametrize("state", ["scheduled", "claimed", "retrying"])
+def test_only_a_repetition_gets_the_cancelled_job_of_its_key(house: House, state: str) -> None:
+    house.submit(first := house.job(key="k"))
+    published = house.claim(house.join()) if state != "scheduled" else []
+    if state == "retrying":
+        (run,) = house.begin(house.join("worker"), *published)
+        house.run(house.store.settle([End(run.key, run.fence, "retry", seconds=60.0)]))
     house.cancel(first.id)
-    (answer,) = house.submit(house.job(key="k"))
+    (refusal,) = house.submit(house.job(key="k"))
+    assert isinstance(refusal, Conflict)
+    assert f"job {first.id}, which will not run: cancelled by me@here: over (20" in str(refusal)
+    (answer,) = house.submit(house.job(key="k", repeats=True))
     assert isinstance(answer, JobRef)
     assert (answer.id, answer.duplicate) == (first.id, True)
     assert (answer.cancelled or "").startswith("cancelled by me@here: over (20")

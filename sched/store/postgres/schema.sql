@@ -38,8 +38,8 @@ create table rota.job (
   app text,                                 -- the app whose code declares the schedule; `rota apply` changes only these
   needs text,                               -- while it waits for the jobs in the table `need`: whether it needs their `success` or `end`
   predecessor uuid,                         -- the running job that this job has replaced, and whose end it waits for
-  -- The dead run whose on_dead has caused this job. If this job dies, too, on_dead is called only if that run has
-  -- succeeded since.
+  -- The dead run whose on_dead has caused this job. If this job dies, too, its handler's on_dead is called only if that
+  -- run has succeeded since.
   reported_death text,
   -- That run's handler. If this job runs it, too, the jobs that it submits get its own run as reported_death.
   reported_handler text,
@@ -269,7 +269,7 @@ create table rota.key (                     -- idempotency keys
   key text not null,
   job_id uuid not null,
   request text not null,                    -- a hash of the request; another request with the same key is refused
-  until timestamptz not null,               -- when the key expires, unless its job still lives
+  until timestamptz not null,               -- when the key expires, unless `rota.key_lives`
   primary key (scope, key)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
 create index key_until on rota.key (until);
@@ -622,6 +622,7 @@ grant execute on function rota.with_few_logs to public;
 -- ON DEAD AND ON CANCEL
 
 -- Finds the handler that a dead or cancelled run calls. `own` and `whole` are the keys for the run's handler and for its app.
+-- Null leaves one of them out.
 create function rota.reaction(its_handler text, its_queue text, own text, whole text) returns jsonb language plpgsql stable as $$
 declare
   its_app text;
@@ -657,33 +658,42 @@ end $$;
 
 revoke execute on function rota.reaction, rota.add_reaction from public;
 
--- Stores the job that reports a death to the user's code. sched/model/on_dead.py has the same rules, and says why.
+-- Stores the jobs that report a death to the user's code. sched/model/on_dead.py has the same rules, and says why.
 create function rota.react_to_death() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 declare
   moment constant timestamptz := clock_timestamp();
   rfc3339 constant text := 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"';
   tick constant text := to_char(new.scheduled_for at time zone 'utc', rfc3339);
   error constant jsonb := new.errors -> -1;
-  target constant jsonb := rota.reaction(new.handler, new.queue, 'own', 'app');
-  job uuid;
+  own constant jsonb := rota.reaction(new.handler, new.queue, 'own', null);
+  alert constant jsonb := rota.reaction(new.handler, new.queue, null, 'app');
   earlier constant text[] := regexp_match(new.reported_death, '^([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})@([0-9T:.-]{26}Z)$');
+  follows boolean;
+  target jsonb;
 begin
-  if target is null or new.reported_death is not null and (earlier is null
-      or exists (select from rota.run where job_id = earlier[1]::uuid and scheduled_for = earlier[2]::timestamptz)
-      or exists (select from rota.dead where job_id = earlier[1]::uuid and scheduled_for = earlier[2]::timestamptz)
-      or exists (select from rota.history where job_id = earlier[1]::uuid and scheduled_for = earlier[2]::timestamptz
-        and outcome <> 'succeeded')) then
+  if own is null and alert is null then
     return null;
   end if;
-  job := encode(set_bit(set_bit(overlay(uuid_send(gen_random_uuid())  -- a UUIDv7
-    placing substring(int8send((extract(epoch from moment) * 1000)::bigint) from 3) from 1 for 6), 52, 1), 53, 1), 'hex');
-  perform rota.add_reaction(job, target, jsonb_build_object(
-      'job_id', new.job_id, 'scheduled_for', tick, 'handler', new.handler, 'queue', new.queue, 'tenant', new.tenant, 'args', new.args,
-      'reason', new.reason, 'died_at', to_char(new.died_at at time zone 'utc', rfc3339), 'attempts', new.attempt,
-      'redrives', coalesce(jsonb_array_length(new.lineage), 0),
-      'error_type', error -> 'type', 'error_message', error -> 'message', 'traceback', error -> 'traceback')
-      || jsonb_strip_nulls(jsonb_build_object('log', error -> 'log')),
-    new.policy, jsonb_build_object('dead', concat(new.job_id, '@', tick), 'dead_handler', new.handler), new.key_order);
+  follows := new.reported_death is not null and (earlier is null
+    or exists (select from rota.run where job_id = earlier[1]::uuid and scheduled_for = earlier[2]::timestamptz)
+    or exists (select from rota.dead where job_id = earlier[1]::uuid and scheduled_for = earlier[2]::timestamptz)
+    or exists (select from rota.history where job_id = earlier[1]::uuid and scheduled_for = earlier[2]::timestamptz
+      and outcome <> 'succeeded'));
+  for target in select own where own is not null and not follows
+      union select alert where alert ->> 'handler' <> new.handler and not (follows and coalesce(new.policy ? 'after_alert', false)) loop
+    perform rota.add_reaction(
+      encode(set_bit(set_bit(overlay(uuid_send(gen_random_uuid())  -- a UUIDv7
+        placing substring(int8send((extract(epoch from moment) * 1000)::bigint) from 3) from 1 for 6), 52, 1), 53, 1), 'hex')::uuid,
+      target, jsonb_build_object(
+        'job_id', new.job_id, 'scheduled_for', tick, 'handler', new.handler, 'queue', new.queue, 'tenant', new.tenant, 'args', new.args,
+        'reason', new.reason, 'died_at', to_char(new.died_at at time zone 'utc', rfc3339), 'attempts', new.attempt,
+        'redrives', coalesce(jsonb_array_length(new.lineage), 0),
+        'error_type', error -> 'type', 'error_message', error -> 'message', 'traceback', error -> 'traceback')
+        || jsonb_strip_nulls(jsonb_build_object('log', error -> 'log')),
+      new.policy,
+      jsonb_build_object('dead', concat(new.job_id, '@', tick), 'dead_handler', new.handler, 'after_alert', nullif(target = alert, false)),
+      new.key_order);
+  end loop;
   perform pg_notify('rota_wake', floor(extract(epoch from moment))::bigint::text);
   return null;
 end $$;
@@ -732,7 +742,8 @@ begin
       'job_id', new.job_id, 'scheduled_for', tick, 'handler', new.handler, 'queue', new.queue, 'tenant', new.tenant, 'args', new.args,
       'reason', coalesce(new.reason, new.outcome), 'cancelled_at', ended, 'began', began, 'expired', new.outcome = 'expired'),
     former.policy,
-    jsonb_build_object('clean_up', true, 'after_cancel', true, 'dead', former.reported_death, 'dead_handler', former.reported_handler),
+    jsonb_build_object('clean_up', true, 'after_cancel', true, 'dead', former.reported_death, 'dead_handler', former.reported_handler,
+      'after_alert', former.policy -> 'after_alert'),
     new.key_order);
   perform rota.notify_at_commit(concat('@j ', extract(epoch from new.ended_at), ' ', target ->> 'queue'));  -- this may be a user's transaction
   return null;
@@ -987,12 +998,16 @@ begin
     else value::text end;
 end $$;
 
--- Whether an idempotency key still holds after its 7 days, because its job is scheduled, live or dead. A key that has been
--- freed expires at 'epoch'. This is a function, so that only a submit that meets an expired key opens these tables.
+-- Whether an idempotency key still holds after its `until`, because its job is scheduled, live or dead, or has ended in the last
+-- 7 days. A key that has been freed expires at 'epoch'. This is a function, so that only a submit that meets an expired key opens
+-- these tables.
 create function rota.key_lives(job uuid, expiry timestamptz) returns boolean language plpgsql stable as $$
+declare
+  since constant timestamptz := clock_timestamp() - interval '604800 s';
 begin
   return expiry > 'epoch' and (exists (select from rota.job j where j.id = job)
-    or exists (select from rota.run r where r.job_id = job) or exists (select from rota.dead d where d.job_id = job));
+    or exists (select from rota.run r where r.job_id = job) or exists (select from rota.dead d where d.job_id = job)
+    or exists (select from rota.history h where h.job_id = job and h.ended_at >= since));
 end $$;
 
 grant execute on function rota.key_lives to public;
@@ -1126,6 +1141,10 @@ begin
       exit when found;
       select k.job_id, k.request into known from rota.key k where k.scope = '' and k.key = submit.key;
       if known.request = hash then
+        if exists (select from rota.history h where h.job_id = known.job_id and h.outcome = 'cancelled') then
+          raise exception using errcode = 'unique_violation', message = concat('key ', quote_literal(submit.key), ' belongs to job ',
+            known.job_id, ', which was cancelled and will not run: use another key');
+        end if;
         return known.job_id;
       elsif found then
         raise exception using errcode = 'unique_violation', message = concat('key ', quote_literal(submit.key), ' belongs to job ',

@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 
 import sqlalchemy as sa
+from rota.sched.base.durations import shifted
+from rota.sched.model.job import KEY_SECONDS
 from rota.sched.store.sql import tables as t
 from rota.sched.store.transaction import Query, Steps
 lazy from rota.sched.base.ids import IdRange
@@ -16,18 +18,22 @@ def jobs_named(name: str) -> Steps[list[str]]:
 def jobs_with_key(store: Base, key: str, scope: str = "") -> Steps[list[str]]:
     now = yield from store.now()
     k, r, f = t.key.c, t.run.c, t.former_name.c
-    needed = sa.exists().where(t.job.c.id == k.job_id) | sa.exists().where(r.job_id == k.job_id, t.LIVE_OR_DEAD)
+    needed = sa.exists().where(t.job.c.id == k.job_id) | sa.exists().where(r.job_id == k.job_id, _keeps_key(now))
     rows = yield Query(sa.select(k.job_id).where(k.id == t.key_id(key, scope), (k.until > now) | needed))
     rows = rows or (yield Query(sa.select(f.job_id).where(f.id == t.former_id(key), f.until > now)))
     return [job_id for (job_id,) in rows]
 
 
-def living(jobs: Sequence[str]) -> Steps[set[str]]:
-    """The jobs among these that are scheduled, or have a live or dead run. Their idempotency keys do not expire."""
+def _keeps_key(now: str) -> sa.ColumnElement[bool]:
+    return t.LIVE_OR_DEAD | (t.run.c.ended_at >= shifted(now, -KEY_SECONDS))
+
+
+def keeping_keys(jobs: Sequence[str], now: str) -> Steps[set[str]]:
+    """The jobs among these whose idempotency keys hold: they are scheduled, live or dead, or have ended within KEY_SECONDS."""
     if not jobs:
         return set()
     stored = sa.select(t.job.c.id).where(t.job.c.id.in_(jobs))
-    claimed = sa.select(t.run.c.job_id).where(t.run.c.job_id.in_(jobs), t.LIVE_OR_DEAD)
+    claimed = sa.select(t.run.c.job_id).where(t.run.c.job_id.in_(jobs), _keeps_key(now))
     return {job_id for (job_id,) in (yield Query(sa.union_all(stored, claimed)))}
 
 

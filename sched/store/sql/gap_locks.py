@@ -6,7 +6,7 @@ placeholder rows first. A locking read then finds a row, or covers only the rang
 transaction ever sees a placeholder of a job or run.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, cast
 
@@ -22,6 +22,7 @@ from rota.sched.store.transaction import Query, Steps
 lazy from rota.sched.model.access import Sender
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.store.common.changes import StoredJob
+lazy from rota.sched.store.common.changes.statements import Target
 lazy from rota.sched.store.sql.base import Base
 
 _FIRST, _LAST = "0", "z"
@@ -72,6 +73,12 @@ class _Latest:
     @staticmethod
     def has_future(job_id: str) -> Steps[bool]:
         return (yield from _lock_job(job_id)) or bool((yield from _live_ticks(job_id)))
+
+    @staticmethod
+    def lock_idle(targets: Sequence[Target]) -> Steps[set[Target]]:  # noqa: ARG004 - the signature of the store
+        """Finds none, because only `cancel` locks no gap."""
+        yield from ()
+        return set()
 
     def lock_unbegun(self, job_id: str) -> Steps[Any]:
         keys = [RunKey(job_id, tick) for tick in (yield from _live_ticks(job_id))]

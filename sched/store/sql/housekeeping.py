@@ -13,7 +13,7 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import Delete, portions
 from rota.sched.store.sql.clock_changes import follow_clock
 from rota.sched.store.sql.events import drop_excess
-from rota.sched.store.sql.find_job import living
+from rota.sched.store.sql.find_job import keeping_keys
 from rota.sched.store.sql.overdue import check_expected
 from rota.sched.store.sql.receipts import tick_of
 from rota.sched.store.sql.tables import LIVE_OR_DEAD
@@ -87,7 +87,9 @@ def _forget(store: Base, before: str) -> Steps[int]:
     yield from _forget_keys(now)
     yield from _forget_checkpoints()
     yield Query(sa.delete(t.latest_start).where(t.latest_start.c.matters < datetime.fromisoformat(now).timestamp()))
-    for table in (t.replaced_job, t.key_runner, t.former_key):
+    # A replacement finds the clean-ups that it waits for through these rows.
+    yield from _forget_with_jobs(t.replaced_job, ~_is_there(t.replaced_job.c.replacement))
+    for table in (t.key_runner, t.former_key):
         yield from _forget_with_jobs(table)
     yield from _forget_with_jobs(t.former_name, t.former_name.c.until < now)
     yield Query(sa.delete(t.member).where(m.state != "live", m.ended_at < shifted(now, -MEMBER_SECONDS)))
@@ -122,23 +124,26 @@ def _ended_before(day: str) -> sa.Select[Any]:
     return sa.select(r.job_id, r.scheduled_for).where(r.ended_at < day, r.state != "dead")
 
 
+def _is_there(job: sa.ColumnElement[str]) -> sa.ColumnElement[bool]:
+    return sa.exists().where(t.job.c.id == job) | sa.exists().where(t.run.c.job_id == job, LIVE_OR_DEAD)
+
+
 def _forget_with_jobs(table: sa.Table, *where: sa.ColumnElement[bool]) -> Steps[None]:
     """Deletes the rows whose job is neither scheduled, nor alive or dead, nor in the line of an order key."""
     key, job = table.c[0], table.c.job_id
-    there = sa.exists().where(t.job.c.id == job) | sa.exists().where(t.run.c.job_id == job, LIVE_OR_DEAD)
-    gone = sa.select(key, job).where(~there, ~sa.exists().where(t.order_place.c.job_id == job), *where)
+    gone = sa.select(key, job).where(~_is_there(job), ~sa.exists().where(t.order_place.c.job_id == job), *where)
     for each, job_id in (yield Query(gone)):
         yield Query(sa.delete(table).where(key == each, job == job_id, *where))
 
 
 def _forget_keys(now: str) -> Steps[None]:
-    """Deletes the keys that have expired, except those whose job is still there."""
+    """Deletes the keys that have expired, except those whose job still keeps its key."""
     k, old = t.key.c, shifted(now, -KEY_RECHECK_SECONDS)
     expired = yield Query(sa.select(k.id, k.job_id, k.request).where(k.until < old).with_for_update(skip_locked=True))
     runs = sa.select(t.run.c.job_id, t.run.c.scheduled_for).where(LIVE_OR_DEAD)
     for some in portions((key, job_id, tick_of(request)) for key, job_id, request in expired):
         jobs = [job_id for _, job_id, _ in some]
-        there = {(job_id, None) for job_id in (yield from living(jobs))}
+        there = {(job_id, None) for job_id in (yield from keeping_keys(jobs, now))}
         there |= set(map(tuple, (yield Query(runs.where(t.run.c.job_id.in_(jobs))))))  # for the receipts of runs
         if kept := [key for key, *its in some if tuple(its) in there]:
             yield Query(sa.update(t.key).where(k.id.in_(kept)).values(until=now))

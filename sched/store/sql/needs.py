@@ -105,9 +105,9 @@ def note_members_paused(waiter: str) -> Steps[None]:
     yield Query(sa.update(t.job).where(_j.id == waiter).values(members_paused=True))
 
 
-def paused_with_members(ids: Sequence[str]) -> Steps[set[str]]:
-    rows = yield from in_portions(sa.select(_j.id).where(_j.id.in_(KEYS), _j.paused, _j.members_paused), ids)
-    return {job_id for (job_id,) in rows}
+def paused_waiters(ids: Sequence[str]) -> Steps[dict[str, bool]]:
+    rows = yield from in_portions(sa.select(_j.id, _j.members_paused).where(_j.id.in_(KEYS), _j.paused), ids)
+    return {job_id: bool(whole) for job_id, whole in rows}
 
 
 def lock_edges(store: Base) -> Steps[None]:

@@ -15,7 +15,7 @@ from rota.sched.model.dead import DeadFilter, DeadResult, DeadRow, Redrive, has_
 from rota.sched.model.filters import Selection, escaped, has_args
 from rota.sched.model.job import INHERITED
 from rota.sched.model.names import split_handler
-from rota.sched.model.on_dead import job_for
+from rota.sched.model.on_dead import jobs_for
 from rota.sched.model.run import Run, expiry
 from rota.sched.model.states import SLEEPING
 from rota.sched.store.common import redrive as dead
@@ -40,8 +40,8 @@ def react(store: Base, dead: Sequence[Run]) -> Steps[None]:
         job_id, named, tick = (run.reported_death or "").partition("@")
         before = sa.select(t.run.c.state).where(t.run.c.job_id == job_id, t.run.c.scheduled_for == tick)
         recovered = bool(named) and not (yield Query(before.where(t.run.c.state != "succeeded")))
-        if job := job_for(run, rows, recovered=recovered):
-            yield Query(sa.insert(t.job), [job_row(job, str(run.ended_at))])
+        if jobs := jobs_for(run, rows, recovered=recovered):
+            yield Query(sa.insert(t.job), [job_row(job, str(run.ended_at)) for job in jobs])
 
 
 @transaction()

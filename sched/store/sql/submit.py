@@ -19,7 +19,7 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import allowed
 from rota.sched.store.sql.by_primary_key import Delete, insert_missing, locking, portions
 from rota.sched.store.sql.drivers import MYSQL
-from rota.sched.store.sql.find_job import living
+from rota.sched.store.sql.find_job import keeping_keys
 from rota.sched.store.sql.handlers import add_queues, add_queues_apart
 from rota.sched.store.sql.large_args import check_packet
 from rota.sched.store.sql.on_conflict import key_of
@@ -123,12 +123,12 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bo
 
 
 def _known_keys(jobs: Sequence[NewJob], now: str) -> Steps[dict[str, Any]]:
-    """Finds the jobs that already use the keys of new ones, as (job id, request, None). Deletes the expired keys of ended jobs."""
+    """Finds the jobs that already use the keys of new ones, as (job id, request, None). Deletes expired keys."""
     keys = [key for job in jobs if (key := key_of(job))]
     by_key: dict[str, Any] = {}
     for some in portions(keys):
         rows = yield Query(locking(sa.select(t.key).where(t.key.c.id.in_(some)), t.key))
-        alive = yield from living([row.job_id for row in rows if row.until < now and row.job_id])
+        alive = yield from keeping_keys([row.job_id for row in rows if row.until < now and row.job_id], now)
         by_key |= {row.id: (row.job_id, row.request, None) for row in rows if row.until >= now or row.job_id in alive}
         if expired := [row.id for row in rows if row.id not in by_key]:
             yield Query(Delete(t.key).where(t.key.c.id.in_(expired)))
@@ -156,9 +156,9 @@ def _cancelled(job_id: str, job: NewJob) -> Steps[str | None]:
     if (yield Query(sa.select(t.job.c.id).where(t.job.c.id == job_id))):
         return None
     r = t.run.c
-    never = r.claimed_at.is_(None) if isinstance(job.when, Schedule) else r.begun_at.is_(None)
+    whole = r.claimed_at.is_(None) if isinstance(job.when, Schedule) else sa.true()
     rows = yield Query(
-        sa.select(r.reason, r.ended_at).where(r.job_id == job_id, r.state == "cancelled", never).limit(1)
+        sa.select(r.reason, r.ended_at).where(r.job_id == job_id, r.state == "cancelled", whole).limit(1)
     )
     return next((f"{reason} ({ended_at})" for reason, ended_at in rows), None)
 

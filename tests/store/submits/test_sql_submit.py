@@ -164,3 +164,9 @@ def test_a_trigger_submits_a_job_if_its_transaction_commits(client, house, store
         assert heard(ear, house)
     house.bed.wake()
     assert sorted(house.args_of(each)["id"] for each in house.claim(house.join())) == [2, 3]
+
+
+def test_the_key_of_a_cancelled_job_is_refused(client, db):
+    client.cancel(job := submit(db, key="k"))
+    with pytest.raises(psycopg.errors.UniqueViolation, match=f"job {job}, which was cancelled"):
+        submit(db, key="k")

@@ -5,7 +5,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from rota import App, Client, Context, NoRetry, NotFound, Retry, Snooze, Submission, after, at
+from rota import App, Client, Conflict, Context, NoRetry, NotFound, Retry, Snooze, Submission, after, at
 from rota.testing import Sandbox
 
 LATER = after("300d")
@@ -256,3 +256,17 @@ def test_the_jobs_of_a_tenants_job_have_its_tenant(shop):
 
     shop.run(bill, tenant="acme")
     assert {job["args"]["n"]: job["tenant"] for job in shop.box.client.jobs()} == {1: "acme", 2: "acme", 3: None}
+
+
+def test_a_retry_gets_the_cancelled_job_of_its_key_but_a_new_submit_raises_in_each_attempt(shop):
+    seen = []
+
+    def bill(ctx: Context):
+        seen.append(job := ctx.submit(shop.pay.call(1), LATER, key="pay-1"))
+        shop.app.client.cancel(job)
+        with pytest.raises(Conflict, match="which will not run"):
+            ctx.submit(shop.pay.call(1), LATER, key="pay-1")
+        shop.fail(1)
+
+    shop.run(bill)
+    assert [(job.id, bool(job.cancelled)) for job in seen] == [(seen[0].id, False), (seen[0].id, True)]

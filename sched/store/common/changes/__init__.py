@@ -1,21 +1,24 @@
 """Carries out users' changes to stored jobs and queues. Every store uses this, and provides the statements."""
 
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
+from itertools import batched
 from typing import Any
 
 from rota.sched.base.errors import Conflict, NotFound
 from rota.sched.base.ids import RunKey, check_name, key_or_run
 from rota.sched.model import edits
-from rota.sched.model.dead import DeadFilter
+from rota.sched.model.dead import PORTION, DeadFilter
 from rota.sched.model.edits import Cancel, Cancelled, Change, Pause, Paused, PauseResult, Resume, Trigger, Update
 from rota.sched.model.limits import PauseLimit
+from rota.sched.store.common.changes.cancel_many import target_of
 from rota.sched.store.common.changes.locked_job import LockedJob, note_declared
 from rota.sched.store.common.changes.statements import StoredJob
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits.held import pause_runs, take_back
 from rota.sched.store.common.limits.pauses import pause_limit
-from rota.sched.store.common.needs.graph import cancel_children, pass_on_end
+from rota.sched.store.common.needs.graph import ANY_NUMBER, cancel_children, parts_of, pass_on_end
 from rota.sched.store.views import Filter
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Steps
@@ -49,7 +52,7 @@ def _has_key(store: Store, text: str) -> Steps[bool]:
 
 
 def _cancel(store: Store, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
-    """Cancels a job or one of its runs, with the children that exist only for their calls.
+    """Cancels a job or one of its runs, with the members and children that exist only for them.
 
     If the store finds neither the job nor a run of it, this tries once more. A concurrent pause or update can turn a
     run that waits for a limit back into a job, after the store has searched the jobs and before it searches the runs.
@@ -64,9 +67,29 @@ def _cancel(store: Store, job_id: str, tick: str | None, change: Cancel) -> Step
         return replace(done, runs=1)
     if not done.nothing:
         done = replace(done, children=(yield from cancel_children(store, [job_id], running=change.running)))
+        if change.own_members and (yield from store.own_members([job_id], 1)):
+            done = replace(done, members=(yield from _cancel_members(store, job_id, change, done.children)))
     if done.job or done.runs:
         yield from pass_on_end(store, [job_id])
     return done
+
+
+def _cancel_members(store: Any, waiter: str, change: Cancel, children: Collection[str]) -> Steps[tuple[str, ...]]:
+    """Cancels the parts of a cancelled job, except for `children`, and returns their ids. Dead ones stay dead."""
+    own, cancelled = Cancel(f"job {waiter}", "the job that needs it was cancelled", running=change.running), []
+    parts = sorted({*(yield from parts_of(store, waiter, ANY_NUMBER))} - {*children})
+    for some in batched(parts, PORTION, strict=False):
+        runs = yield from store.rows("run", Filter(jobs=[*some], limit=None))
+        idle = yield from store.lock_idle([*((job, None) for job in some), *map(target_of, runs)])
+        yield from store.end_idle([*idle], own.why)
+        cancelled += (ended := {job for job, _ in idle})
+        for part in sorted({*some} - ended):
+            done = yield from store.cancel(part, None, own)
+            if done.nothing:  # as in `_cancel`
+                done = yield from store.cancel(part, None, own)
+            if not done.nothing or (yield from discard_if_blocking(store, part, None, own.why)):
+                cancelled.append(part)
+    return tuple(sorted(cancelled))
 
 
 def discard_if_blocking(store: Any, job_id: str, tick: str | None, why: str) -> Steps[bool]:

@@ -1,7 +1,7 @@
 """Cancels many jobs and runs in one transaction, as far as they need no care of their own.
 
 That holds for those that are *idle*: a run that is not running and has called no children, and a job without a schedule, a
-name or a run. The transaction waits for no lock, so it can neither deadlock nor keep its jobs locked for long.
+name, a run or members of its own. The transaction waits for no lock, so it can neither deadlock nor keep its jobs locked for long.
 """
 
 from collections import defaultdict
@@ -10,7 +10,7 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Any
 
-from rota.sched.model.edits import Cancelled
+from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.store.common.needs.graph import pass_on_end
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, Row, RowKind
@@ -22,7 +22,7 @@ def target_of(row: Row) -> Target:
 
 
 @transaction()
-def cancel_idle(store: Any, targets: Sequence[Target], which: Filter, why: str) -> Steps[list[Target]]:
+def cancel_idle(store: Any, targets: Sequence[Target], which: Filter, change: Cancel) -> Steps[list[Target]]:
     """Cancels the idle targets that still match a filter, and returns them.
 
     which: the filter of the page that the targets are from. Without a page, the cancel keeps their order, and so stops at
@@ -34,23 +34,26 @@ def cancel_idle(store: Any, targets: Sequence[Target], which: Filter, why: str) 
         "run": {job for job, tick in idle if tick is not None},
     }
     kinds["run"] -= {call.run.job_id for call in (yield from store.calls_of(sorted(kinds["run"])))}
+    if change.own_members and (waiters := sorted((yield from store.with_edges(sorted(kinds["job"]))))):
+        members = yield from store.own_members(waiters, 1)
+        kinds["job"] -= {edge.waiter for edge in (yield from store.edges_to(members))}
     for kind, jobs in kinds.items():
         if jobs:
             page = yield from store.find(kind, which if which.page else replace(which, jobs=sorted(jobs))).steps()
             matching |= {each for each in map(target_of, page.rows) if each in idle and each[0] in jobs}
     chosen = [*(filter if which.page else takewhile)(matching.__contains__, targets)]
     if chosen:
-        yield from store.end_idle(chosen, why)
+        yield from store.end_idle(chosen, change.why)
         yield from pass_on_end(store, {job for job, _ in chosen})
     return chosen
 
 
-def cancel_idle_jobs(store: Any, ids: Sequence[str], why: str) -> Steps[dict[str, Cancelled]]:
+def cancel_idle_jobs(store: Any, ids: Sequence[str], change: Cancel) -> Steps[dict[str, Cancelled]]:
     """Cancels whole jobs in their order, up to the first that is not idle or has several runs. Returns the results by id."""
     found, every = defaultdict[str, list["Target"]](list), Filter(limit=None)
     for kind in ("job", "run"):
         for target in map(target_of, (yield from store.rows(kind, replace(every, jobs=ids)))):
             found[target[0]].append(target)
     targets = [found[job][0] for job in takewhile(lambda job: len(found[job]) == 1, ids)]
-    done = yield from cancel_idle(store, targets, every, why).steps()
+    done = yield from cancel_idle(store, targets, every, change).steps()
     return {job: Cancelled(tick is None, int(tick is not None), 0, 0) for job, tick in done}

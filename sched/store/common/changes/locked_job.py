@@ -148,7 +148,7 @@ class LockedJob:
 
     def _pause(self, change: Pause | Resume) -> Steps[PauseResult]:
         waits = bool(self.old.policy.needs)
-        whole = waits and isinstance(change, Resume) and (yield from self.store.paused_with_members([self.id]))
+        whole = waits and isinstance(change, Resume) and (yield from self.store.paused_waiters([self.id])).get(self.id)
         state = yield from _set_pause(self.store, self.id, change)
         if waits and state.paused and change.members:
             yield from self.store.note_members_paused(self.id)

@@ -2,7 +2,7 @@
 
 import json
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -12,6 +12,7 @@ from rota.sched.model.limits.cost import cost_of, costly
 from rota.sched.model.limits.gates import JOB, SWEPT, barrier_of, barrier_owner
 from rota.sched.model.limits.groups import Slot, gates_in
 from rota.sched.model.limits.pace import MOMENT, rated
+from rota.sched.store.common.clean_ups import live_clean_ups
 from rota.sched.store.common.limits.renew_gates import without_outdated
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, Row
@@ -98,19 +99,33 @@ def may_start(store: Store, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup
     groups = yield from without_outdated(store, groups)
     jobs = sorted({job for group in groups for job in group.jobs})
     free = (yield from store.free_jobs(jobs)) if jobs else set()
-    free -= {barrier_of(owner) for owner in (yield from _running_before(store, jobs)).values()}
+    free -= {*(yield from _unfinished_before(store, free.intersection(jobs), drops=True))}
     begun = [group._replace(begun=True) for group in groups if group.limits in free]
     return begun + [group for group in groups if free.issuperset(group.jobs)]
 
 
-def _running_before(store: Any, afters: Iterable[str]) -> Steps[dict[str, str]]:
-    """The running jobs that keep the barriers among these closed, each with the job that has replaced it."""
-    owners = sorted(filter(None, map(barrier_owner, afters)))
-    replaced = (yield from store.replaced_by(owners)) if owners else {}
-    runs = (
-        (yield from store.rows("run", Filter(jobs=sorted(replaced), state="running", limit=None))) if replaced else ()
-    )
-    return {run["job_id"]: replaced[run["job_id"]] for run in runs}
+def _unfinished_before(
+    store: Any, afters: Collection[str], *, drops: bool = False
+) -> Steps[dict[str, tuple[str, str]]]:
+    """Finds the values of `Policy.after` behind which a replaced job is running, or its clean-up has not ended.
+
+    Returns for each the replaced job, and the job to wait for: the replaced job itself, or its clean-up.
+
+    drops: cancel the replaced runs that wait for another attempt, which stores their clean-ups.
+    """
+    owners = {owner for after in afters if (owner := barrier_owner(after))}
+    barred = (yield from store.replaced_by(sorted(owners))) if owners else {}
+    single = {*afters} - {*map(barrier_of, owners)}
+    gates = [(job, job) for job in ((yield from store.replacements(single)) if single else ())]
+    if not (gates := gates + [(barrier_of(owner), job) for job, owner in barred.items()]):
+        return {}
+    jobs = sorted({job for _, job in gates})
+    runs = yield from store.rows("run", Filter(jobs=jobs, limit=None))
+    running = {run["job_id"]: run["job_id"] for run in runs if run["state"] == "running"}
+    if drops and (pending := sorted({run["job_id"] for run in runs} - running.keys())):
+        yield from store.free_jobs(pending)
+    awaited = running | (yield from live_clean_ups(store, {*jobs} - running.keys()))
+    return {after: (job, awaited[job]) for after, job in sorted(gates, reverse=True) if job in awaited}
 
 
 @transaction(reads=True)
@@ -160,10 +175,9 @@ def _name_replaced(store: Store, run: Row) -> Steps[None]:
     other = str(run["limits"][-1][0]).removeprefix(JOB)
     for cause in (run["waits"], *run["waits"].get("all", ())):
         if cause["limit"] == "overlap" and other != run["job_id"]:
-            other = cause["job"] = min(
-                (yield from _running_before(store, [other])), default=barrier_owner(other) or other
+            found = (yield from _unfinished_before(store, [other])).get(other)
+            replaced, awaited = found or (barrier_owner(other) or other,) * 2
+            why = f"has the clean-up {awaited}" if awaited != replaced else "is still running" if found else "has ended"
+            cause.update(
+                limit="replaced", job=awaited, why=f"job {replaced}, which it replaces, {why}", ended=not found
             )
-            running = Filter(job=other, state="running")  # in any other state, it gets no further attempt
-            ended = not (yield from store.rows("run", running))
-            why = "has ended" if ended else "is still running"
-            cause.update(limit="replaced", why=f"job {other}, which it replaces, {why}", ended=ended)

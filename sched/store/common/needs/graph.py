@@ -20,6 +20,8 @@ MOST_REPLACED = 10_000
 
 It cancels them in the transaction of the submit.
 """
+ANY_NUMBER = 2**30
+"""The limit of `parts_of` for a cancel and a pause."""
 
 
 def above(store: Store, ids: Iterable[str], *, until_regardless: bool = False) -> Steps[list[Edge]]:
@@ -76,7 +78,7 @@ def abandoned(store: Store, waiters: Collection[str], edges: Sequence[Edge]) -> 
 def parts_of(store: Store, batch: str, most: int = MOST_REPLACED) -> Steps[list[str]]:
     """The members and children at all depths that exist only for a job, and have not ended.
 
-    Raises Refused if there are more than `most`.
+    A cancel, a pause and a replacement reach these *parts*. Raises Refused if there are more than `most`.
     """
     parts, level, calls = {batch}, [batch], dict[str, str]()
     while level:

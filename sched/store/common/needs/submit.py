@@ -19,7 +19,7 @@ from rota.sched.model.access import Sender
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import JobRef, NewJob
 from rota.sched.model.limits.gates import barrier_of
-from rota.sched.model.needs import ADDED, UNKNOWN, Edge, refuse_cycles
+from rota.sched.model.needs import ADDED, UNKNOWN, Edge, paused_for, refuse_cycles
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import abandoned, above, reached
 from rota.sched.store.common.order import refuse_later_members
@@ -181,20 +181,37 @@ class _Submit:
         return [each for each in job.family if self.refs.get(each.id) == JobRef(each.id, duplicate=False)]
 
     def _pause_added(self, jobs: Sequence[NewJob], edges: Sequence[Edge]) -> Steps[None]:
-        """Pauses the added members if a batch above them is paused with its members.
+        """Pauses the added members if a batch above them is paused with all its members, or if they are its parts.
 
         This locks the batch's waiter, so a concurrent resume waits, and then sees the new members.
         """
-        paused = yield from self.store.paused_with_members(sorted({edge.waiter for edge in edges}))
+        paused = yield from self.store.paused_waiters(sorted({edge.waiter for edge in edges}))
         for adder in sorted({str(job.joins) for job in jobs}) if paused else ():
+            added = [job for job in jobs if job.joins == adder]
             for batch in reached([adder], ((edge.member, edge.waiter) for edge in edges)):
-                found = (yield from self.store.lock_pause(batch, queue=False)) if batch in paused else None
+                found = (yield from self.store.lock_pause(batch, queue=False)) if paused.get(batch) else None
                 if found and found[1].paused:
-                    for each in (each for job in jobs if job.joins == adder for each in self._new(job)):
+                    for each in (each for job in added for each in self._new(job)):
                         yield from self.store.write_pause(each.id, found[1], queue=False)
                         if each.needs:
                             yield from self.store.note_members_paused(each.id)
                     break
+            else:
+                if (waiters := {edge.waiter for edge in edges if edge.member == adder}) <= paused.keys():
+                    yield from self._pause_parts(added, waiters, {edge.waiter for edge in edges})
+
+    def _pause_parts(self, added: list[NewJob], waiters: set[str], higher: set[str]) -> Steps[None]:
+        """Pauses the own ones among the added members, if the pause of one job holds all their `waiters`."""
+        pauses, names = {}, {*map(paused_for, higher)}
+        for waiter in sorted(waiters):
+            if not ((found := (yield from self.store.lock_pause(waiter, queue=False))) and found[1].paused):
+                return
+            by = found[1].by if found[1].by in names else paused_for(waiter)
+            pauses[by] = found[1]._replace(by=by)
+        while len(pauses) == 1 and (own := [job for job in added if self._is_own(job)]):
+            for job in own:
+                yield from self.store.write_pause(job.id, *pauses.values(), queue=False)
+            added = [each for job in own for each in job.needs]
 
     def _stop_orphans(self, jobs: Sequence[NewJob], own: Mapping[str, list[Edge]], over: set[str]) -> Steps[None]:
         """Cancels the new members of batches that are cancelled. Otherwise no cancel could stop a batch that grows."""

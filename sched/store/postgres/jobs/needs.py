@@ -105,9 +105,10 @@ select x.id::text from {_IDS} where (select true from rota.job j where j.id = x.
 UNCHANGED = """
 select from rota.job where id = any(%(ids)s::uuid[]) and current_setting('transaction_isolation') <> 'read committed' order by id for share
 """
-PAUSED_WITH_MEMBERS = (
-    f"select x.id::text from {_IDS} where (select j.paused and j.members_paused from rota.job j where j.id = x.id)"
-)
+PAUSED_WAITERS = f"""
+select x.id::text, j.members_paused is true from {_IDS} cross join lateral (
+  select members_paused from rota.job j where j.id = x.id and j.paused offset 0) j
+"""
 _ITS_OPEN = "e.waiter = x.id and e.outcome is null"
 STILL_OPEN = f"select e.waiter::text from {_of_each(_ITS_OPEN, 'limit 1')}"
 FIRST_OPEN = _open(_of_each(_ITS_OPEN, "order by e.place, e.member limit %(each)s"))
@@ -322,9 +323,9 @@ def note_members_paused(waiter: str) -> Steps[None]:
     yield Query("update rota.job set members_paused = true where id = %s", [waiter])
 
 
-def paused_with_members(ids: Sequence[str]) -> Steps[set[str]]:
+def paused_waiters(ids: Sequence[str]) -> Steps[dict[str, bool]]:
     yield from _by_ids(UNCHANGED, ids)
-    return (yield from _ids(PAUSED_WITH_MEMBERS, ids))
+    return dict((yield from _by_ids(PAUSED_WAITERS, ids)))
 
 
 def lock_edges() -> Steps[None]:

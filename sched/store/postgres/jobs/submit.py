@@ -201,16 +201,16 @@ with input as materialized (
 
 # Finds the stored jobs that have the key, name or id of a new one. The last column says whether the name belongs to a
 # job that the sender may not change.
-# An expired key of an ended job, or one that RESERVE_KEYS has only locked, counts as free. Such a row is still there
+# An expired key, or one that RESERVE_KEYS has only locked, counts as free. Such a row is still there
 # if the insert has stored nothing, because a queue was unknown.
-# The fourth column has the reason if the key's job was cancelled before it began. For a schedule, only a row of history
+# The fourth column has the reason if the key's job was cancelled. For a schedule, only a row of history
 # without `claimed_at` counts: the other rows are cancels of single runs.
 KNOWN = f"""
 select i.id::text, coalesce(k.job_id, j.id, (select o.id from rota.job o where o.id = i.id))::text,
   case when i.key is not null and k.job_id is not null then k.request else j.request end,
   case when k.job_id <> i.id and not exists (select from rota.job f where f.id = k.job_id) then (
     select concat(h.reason, ' (', {tick("h.ended_at")}, ')') from rota.history h
-    where h.job_id = k.job_id and h.outcome = 'cancelled' and h.begun_at is null and not (i.recurring and h.claimed_at is not null)
+    where h.job_id = k.job_id and h.outcome = 'cancelled' and not (i.recurring and h.claimed_at is not null)
     limit 1) end,
   j.submitter is distinct from i.submitter and not {may("j", "array['change']", "i.submitter")}
 from unnest(%(id)s::uuid[], %(scope)s::text[], %(key)s::text[], %(name)s::text[], %(recurring)s::boolean[], %(submitter)s::text[])

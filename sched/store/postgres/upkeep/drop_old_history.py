@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from psycopg import errors
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import RotaError
-from rota.sched.model.job import KEY_RECHECK_SECONDS
+from rota.sched.model.job import KEY_RECHECK_SECONDS, KEY_SECONDS
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
 from rota.sched.store.postgres.create_history_days import AHEAD, ATTACHED, DAY, TABLES, make_days, older_than
 from rota.sched.store.postgres.fragments import tick
@@ -27,11 +27,13 @@ _NEEDED = """coalesce((select true from rota.job j where j.id = k.job_id),
     (select true from rota.run r where r.job_id = k.job_id limit 1),
     (select true from rota.dead d where d.job_id = k.job_id limit 1),
     (select true from rota.order_place p where p.job_id = k.job_id), false)"""
+_ENDED_LATELY = f"""coalesce((select true from rota.history h
+    where h.job_id = k.job_id and h.ended_at >= now() - interval '{KEY_SECONDS} s' limit 1), false)"""
 # The receipt of a run (`run_receipts.py`) does not last for the life of a schedule.
 _ITS_RUN = f"job_id = k.job_id and k.scope = concat('{OF_RUN}', job_id, '@', {tick('scheduled_for')}) limit 1"
 FORGET_KEYS = f"""
 with old as materialized (
-  select ctid as place, case when not starts_with(k.scope, '{OF_RUN}') then {_NEEDED}
+  select ctid as place, case when not starts_with(k.scope, '{OF_RUN}') then {_NEEDED} or {_ENDED_LATELY}
     else coalesce((select true from rota.run where {_ITS_RUN}), (select true from rota.dead where {_ITS_RUN}), false) end as needed
   from rota.key k where until < (select clock_timestamp() - interval '{KEY_RECHECK_SECONDS} s')
   order by until limit %s for update of k skip locked
@@ -56,7 +58,9 @@ FORGET_PROGRESS = "delete from rota.run_progress k where not exists (select from
 FORGET_WITH_JOBS = [
     f"delete from rota.{table} where ctid = any(array(select ctid from rota.{table} k where {old}not {_NEEDED} for update skip locked))"
     for table, old in (
-        *((table, "") for table in ("replaced_job", "cancelled_run", "paused_run", "key_runner", "former_key")),
+        # A replacement finds the clean-ups that it waits for through these rows.
+        ("replaced_job", f"not {_NEEDED.replace('k.job_id', 'k.replacement')} and "),
+        *((table, "") for table in ("cancelled_run", "paused_run", "key_runner", "former_key")),
         ("former_name", "until < clock_timestamp() and "),
     )
 ]
