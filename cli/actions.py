@@ -62,15 +62,15 @@ ACTIONS: dict[str, Action] = {
     "pause": Action(
         "pause",
         "Pause",
-        "Nothing new starts until you resume it. Runs that have started continue.",
-        [Input("members", "Also pause the jobs that it needs or has called, at all depths", kind="checkbox"), REASON],
+        "Nothing new starts until you resume it, nor do its own members and children. Runs that have started continue.",
+        [Input("members", "Also pause the members and children that other jobs share", kind="checkbox"), REASON],
         ["queue"],
     ),
     "resume": Action(
         "resume",
         "Resume",
         "One-off jobs that are late start now. Each schedule's misfire policy decides which missed ticks run. "
-        "A batch that was paused with its members is always resumed with them. A parent needs this for its children.",
+        "The members and children that were paused with a job are resumed with it.",
         [
             Input(
                 "members",
@@ -86,11 +86,11 @@ ACTIONS: dict[str, Action] = {
     "cancel": Action(
         "cancel",
         "Cancel",
-        "Runs that wait, retry or sleep end at once, with their own children, and running ones get no further attempt. "
+        "Runs that wait, retry or sleep end at once, with their own members and children. Running ones get no further attempt. "
         "Cancelling a schedule ends it, but cancelling one of its runs does not.",
         [
             Input("running", "Also stop running attempts", kind="checkbox"),
-            Input("members", "Also cancel the jobs that it needs or has called, at all depths", kind="checkbox"),
+            Input("members", "Also cancel the members and children that other jobs share", kind="checkbox"),
             REASON,
         ],
         ends=True,

@@ -13,6 +13,7 @@ from rota.workers.simulated import Trusted
 
 from tests.crossings.dice import DEPTH, SHOP, Impossible, step
 from tests.crossings.model import FAILED, HISTORY, expect
+from tests.crossings.steps_of_operators import cancel_members, pausers
 from tests.crossings.steps_of_programs import EXPIRES, delay, draft, line_up, note
 from tests.crossings.world import Promise
 
@@ -104,8 +105,8 @@ def cancel_by_filter(world: World, dice: Dice) -> None:
         job for job in world.model.jobs.values() if job.tenant == tenant and job.waits and job.alive and not job.may_run
     ]
     world.say(f"cancel the scheduled jobs of tenant {tenant}")
-    while targets := world.client.cancel(tenant=tenant, state="scheduled", limit=1).targets:
-        world.model.jobs[targets[0]].cancel()
+    while (done := world.client.cancel(tenant=tenant, state="scheduled", limit=1)).targets:
+        cancel_members(world, world.model.jobs[done.targets[0]], done)
         world.tick()
         world.tell("stepped")
         world.publish()
@@ -137,7 +138,8 @@ def add_member(world: World, dice: Dice) -> None:
     if run.state == "succeeded":
         job.id, job.tenant, job.stems = new.id, new.tenant, run.job.bequest
         world.model.jobs[job.id] = job
-        job.run().due = world.now
+        job.run().due, job.after_alert = world.now, run.job.after_alert
+        job.paused = bool(pausers(world, job))
         line_up(world, job)
         for waiter in waiters(run.job):
             waiter.needs.append(job)

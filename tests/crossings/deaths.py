@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from tests.crossings.world import Open, World
 
 LOOP = ("poll", "restart")
+ALERT = "alert"
 
 
 @step(4, always=True, since=SHOP)
@@ -57,6 +58,7 @@ def _go_on(world: World, dice: Dice, attempt: Open) -> None:
     run, number = attempt.message.run, next(world.model.numbers)
     args = {"n": number, "customer": dice.choice(dice.customers)}
     job = Job("", f"job-{number}", "shop", "poll", args, world.now, stems=run.job.bequest, **dice.order())
+    job.after_alert = run.job.after_alert
     world.say(f"{job} follows {run}")
     call = attempt.worker.app.handlers["poll"].call(**args)
     RunContext(attempt.attempt, world.place.pools, Trusted()).follow(call, **job.order)
@@ -87,37 +89,42 @@ def _note(world: World, job: Job) -> None:
 
 
 class EachDeathIsHeardOfOnce(Promise):
-    """A death stores one job for the right `on_dead`. None if it stems from another death, and nothing has succeeded since."""
+    """A death stores one job for the `on_dead` of its handler, and one for that of its app, unless that could cause a loop."""
 
     def buried(self, run: Run) -> None:
         rows = [row for row in self.world.client.jobs(queue="shop") if row["id"] not in self.model.jobs]
         rows = [row for row in rows if _tells_of(row["args"]["dead"], run)]
-        heard, right = [row["handler"] for row in rows], self._listeners(run)
-        expect(len(heard) < 2 and (heard or [None])[0] in right, f"{heard} hear that {run} is dead, not one of {right}")
+        heard = [row["handler"] for row in rows]
+        for of_app in (False, True):
+            its, right = [each for each in heard if (each == ALERT) == of_app], self._listeners(run, of_app=of_app)
+            expect(len(its) < 2 and (its or [None])[0] in right, f"{its} hear that {run} is dead, not one of {right}")
         for row in rows:
             dead, name = row["args"]["dead"], f"job-{next(self.model.numbers)}"
             expect(dead["args"] == run.job.args, f"{heard} hear that {run} has died with {dead['args']}")
             self.world.say(f"  {name} tells {row['handler']} of it")
             job = Job(row["id"], name, "shop", row["handler"], row["args"], self.world.now, run.job.tenant, stems=run)
+            job.after_alert = job.handler == ALERT
             _note(self.world, job)
 
-    def _listeners(self, run: Run) -> set[str | None]:
+    def _listeners(self, run: Run, *, of_app: bool) -> set[str | None]:
         """One of these handlers has to be called for a death. None means that no call is also right."""
         job = run.job
         live = [app for app in self.model.apps if app.name == job.queue]
         killed = [self.model.gone[-1]] if run.losses and self.model.gone[-1].name == job.queue else []
-        right = {each for apps in (live, live + killed) if apps for each in _declared(apps, job.handler)}
+        right = {each for apps in (live, live + killed) if apps for each in _declared(apps, job.handler, of_app=of_app)}
+        if of_app and not job.after_alert:
+            return right
         if job.stems is None or (cause := job.stems.job.run(job.stems.tick)).state == "succeeded":
             return right
         forgotten = cause.ended and cause.job.submitted < self.world.now - HISTORY
         return {None, *right} if forgotten else {None}
 
 
-def _declared(apps: list[App], name: str) -> set[str | None]:
-    """The handler's own `on_dead`, or else the app's."""
+def _declared(apps: list[App], name: str, *, of_app: bool) -> set[str | None]:
+    if of_app:
+        return {app.dead_handler.name for app in apps if app.dead_handler} - {name} or {None}
     own = {app.handlers[name].on_dead.name for app in apps if name in app.handlers and app.handlers[name].on_dead}
-    of_app = {app.dead_handler.name for app in apps if app.dead_handler}
-    return own or of_app or {None}
+    return own or {None}
 
 
 def _tells_of(dead: dict[str, str], run: Run) -> bool:

@@ -20,7 +20,7 @@ from tests.crossings.apps import SIGNALS, VERSIONS, Do, Wait, title
 from tests.crossings.dice import TRIP, step
 from tests.crossings.model import NEVER, Signal, Stored, expect
 from tests.crossings.steps_of_members import work
-from tests.crossings.steps_of_operators import changes, revive
+from tests.crossings.steps_of_operators import cancel_members, pause, revive
 from tests.crossings.world import INSTANT, Promise
 
 if TYPE_CHECKING:
@@ -197,7 +197,7 @@ def pause_sleeper(world: World, dice: Dice) -> None:
     """Neither its signal nor its time may start a run that was paused in its sleep."""
     run = dice.one(run for run in sleepers(world) if run.job.alive and not run.job.paused)
     world.say(f"pause {run.job}, which sleeps")
-    run.job.paused |= changes(world, run.job, lambda: world.client.pause(run.job.id))
+    pause(world, run.job)
     if signals := world.model.flow(run).asleep.signals:
         world.tick()
         send(world, run, signals[0])
@@ -209,8 +209,7 @@ def pause_sleeper(world: World, dice: Dice) -> None:
 def cancel_sleeper(world: World, dice: Dice) -> None:
     job = dice.one(run.job for run in sleepers(world) if not run.tick)
     world.say(f"cancel {job}, which sleeps")
-    world.client.cancel(job.id)
-    job.cancel()
+    cancel_members(world, job, world.client.cancel(job.id))
     expect(world.client.get(job.id).state == "cancelled", f"the cancel has not ended {job} at once")
 
 

@@ -53,6 +53,7 @@ class Job:
     kept_out: it is dead, and `keep` has given its key to a later job.
     key_at: when a redrive has given it its key back.
     stems: the run whose death has caused it, directly or through other jobs.
+    after_alert: it is a job of the app's `on_dead`, or stems from one.
     waits: no scheduler has released it yet.
     explained: the states of its members when `explain` was last checked.
     behind_at: when it was last seen behind another job of its order key. `expires` counts from its turn.
@@ -82,6 +83,7 @@ class Job:
     key_at: datetime = START
     regardless: bool = False
     stems: Run | None = None
+    after_alert: bool = False
     waits: bool = False
     explained: list[str] = field(default_factory=list)
     order_key: str | None = None
@@ -288,6 +290,15 @@ class Model:
     def above(self, member: Job) -> list[Job]:
         """The jobs that need a job, at all depths."""
         return list(dict.fromkeys(each for job in self.waiters(member) for each in (job, *self.above(job))))
+
+    def below(self, job: Job) -> list[Job]:
+        """The jobs that a job needs, at all depths."""
+        return list(dict.fromkeys(each for member in job.needs for each in (member, *self.below(member))))
+
+    def parts(self, job: Job) -> list[Job]:
+        """The live members at all depths that surely exist only for a job."""
+        own = [each for each in job.needs if each.own and each.alive and self.waiters(each) == [job]]
+        return [part for each in own for part in (each, *self.parts(each))]
 
     def line_up(self, job: Job) -> None:
         """Gives a job the last place of its order key, if it has one."""

@@ -18,6 +18,7 @@ from tests.crossings.model import NEVER, expect
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rota import Cancelled
     from rota.sched.timing.schedule import Once
 
     from tests.crossings.dice import Dice
@@ -45,7 +46,40 @@ def changes(world: World, job: Job, request: Callable[[], Any]) -> bool:
 def pause_job(world: World, dice: Dice) -> None:
     job = dice.one(living(world))
     world.say(f"pause {job}")
-    job.paused |= changes(world, job, lambda: world.client.pause(job.id))
+    pause(world, job)
+
+
+def pause(world: World, job: Job) -> None:
+    if not changes(world, job, lambda: world.client.pause(job.id)):
+        return
+    job.paused = True
+    for member in world.model.below(job):
+        if f"job {job.id}" in pausers(world, member):
+            expect(member.own, f"the pause of {job} has reached {member}, which is not its own")
+            member.paused = True
+    for part in world.model.parts(job):
+        expect(part.paused or pausers(world, part), f"the pause of {job} has not reached {part}")
+
+
+def pausers(world: World, job: Job) -> set[str]:
+    rows = [*(view := world.client.get(job.id)).runs, view.job or {}] if job.alive else []
+    return {row["paused_by"] for row in rows if row.get("paused_by")}
+
+
+def cancel_members(world: World, job: Job, done: Cancelled) -> None:
+    """Notes the cancel of a job. It has to reach the job's parts, and to spare the members that a living job needs."""
+    model, parts = world.model, world.model.parts(job)
+    expect(
+        {each.id for each in parts} <= {*done.members}, f"the cancel of {job} has spared one of {[*map(str, parts)]}"
+    )
+    job.cancel()
+    for member in (members := [model.jobs[each] for each in done.members]):
+        member.cancel()
+        if member.blocks:
+            member.run().state = "discarded"
+    for member in members:
+        needed = any(each.alive and not each.cancelled for each in model.waiters(member))
+        expect(member.own and not needed, f"the cancel of {job} has reached {member}, which is not only its own")
 
 
 @step(1, always=True)
@@ -55,8 +89,10 @@ def resume_job(world: World, dice: Dice) -> None:
 
 def resume(world: World, job: Job) -> None:
     world.say(f"resume {job}")
+    parts = [each for each in world.model.below(job) if f"job {job.id}" in pausers(world, each)]
     changes(world, job, lambda: world.client.resume(job.id))
-    job.paused = False
+    for each in (job, *parts):
+        each.paused = False
 
 
 @step(1)
@@ -85,8 +121,7 @@ def _update(world: World, job: Job, when: Once | None, args: dict[str, Any]) -> 
 def cancel_job(world: World, dice: Dice) -> None:
     job, running = dice.one(job for job in living(world) if not job.declared), dice.chance(0.5)
     world.say(f"cancel {job} with running={running}")
-    world.client.cancel(job.id, running=running)
-    job.cancel()
+    cancel_members(world, job, world.client.cancel(job.id, running=running))
     for waiter in world.model.waiters(job):
         if waiter.waits and waiter.alive and not (waiter.regardless or job.alive):
             expect(world.client.get(waiter.id).state == "cancelled", f"the cancel has not reached {waiter}")
@@ -96,15 +131,14 @@ def cancel_job(world: World, dice: Dice) -> None:
 def cancel_running(world: World, dice: Dice) -> None:
     job = dice.one(each.message.run.job for each in world.attempts if not each.message.run.job.declared)
     world.say(f"cancel {job}, and let its attempt go on")
-    world.client.cancel(job.id)
-    job.cancel()
+    cancel_members(world, job, world.client.cancel(job.id))
 
 
 @step(1, since=DEPTH)
 def pause_schedule(world: World, dice: Dice) -> None:
     job = dice.one(job for job in living(world) if job.hours and not job.paused)
     world.say(f"pause {job}")
-    job.paused |= changes(world, job, lambda: world.client.pause(job.id))
+    pause(world, job)
 
 
 @step(0.5)

@@ -5,10 +5,11 @@ No two runs are due at the same microsecond. Postgres would order them by their 
 
 from __future__ import annotations
 
-from datetime import timedelta
+from contextlib import suppress
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
-from rota import Conflict, Submission, after, cron
+from rota import Conflict, NotFound, Submission, after, cron
 
 from tests.crossings.apps import VERSIONS, title
 from tests.crossings.dice import DEPTH, Impossible, step
@@ -101,13 +102,11 @@ def submit_under_key(world: World, dice: Dice, key: str, modes: tuple[str, ...])
                 return
             connection.commit()
     except Conflict:
-        taken = other is not None and (
-            other.alive or other.run().state == "dead" or world.now < other.keyed_at + KEY_LIFE
-        )
+        taken = other is not None and _has_its_key(world, other)
         expect(mode == "refuse" and taken, f"{job} is refused, although its key is free")
         return
     if other is not None and mode == "refuse":
-        expect(world.now > other.keyed_at + KEY_LIFE and not other.alive, f"{job} got the key of {other}")
+        expect(not _has_its_key(world, other), f"{job} got the key of {other}")
     elif other is not None and other.alive and mode == "keep":
         expect(ref.id == other.id, f"{job} was stored next to {other}, which it should have kept")
         return
@@ -126,6 +125,16 @@ def submit_under_key(world: World, dice: Dice, key: str, modes: tuple[str, ...])
         other.kept_out = other.run().state == "dead"
     note(world, job, ref, later)
     world.model.holders[job.key] = job
+
+
+def _has_its_key(world: World, job: Job) -> bool:
+    """The model has no time of a job's end, so this reads it from the history."""
+    if job.alive or job.run().state == "dead":
+        return True
+    with suppress(NotFound):
+        ends = [datetime.fromisoformat(row["ended_at"]) for row in world.client.get(job.id).history]
+        return world.now < max([job.keyed_at, *ends]) + KEY_LIFE
+    return False
 
 
 @step(4, since=DEPTH)

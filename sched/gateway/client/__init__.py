@@ -115,7 +115,7 @@ class BrokerClient:
         Raises:
             UsageError: an argument is invalid, or does not fit the handler.
             NotFound: no worker has announced the handler or the queue.
-            Conflict: the job key or name belongs to another request.
+            Conflict: the job key or name belongs to another request, or the job key to a cancelled job.
             Refused: the user lacks a permission in RabbitMQ, or a right in Rota.
             Unreachable: RabbitMQ or the schedulers did not answer. If `unknown` is true, the job may be stored, now or later. The
                 message says how to submit it again safely.

@@ -189,7 +189,8 @@ async def test_keys_names_cancels_and_refusals(store_url, broker_url, user):
         with pytest.raises(NotFound):
             await other.cancel(first.id)
         assert (await client.cancel(first.id, reason="paid")).job
-        assert "paid" in (await client.submit(Call("send", {"to": "a"}), key="k")).cancelled
+        with pytest.raises(Conflict, match=r"will not run.*paid"):
+            await client.submit(Call("send", {"to": "a"}), key="k")
         await client.submit(CALL, every("1h"), name="hourly")
         assert (await client.cancel("hourly", running=True)).job
     assert jobs(store_url) == []
