@@ -250,7 +250,7 @@ def test_a_cancel_reaches_all_waiting_jobs_without_a_scheduler(batches: Batches)
 
 def test_a_cancel_by_filter_takes_a_job_before_its_members(batches: Batches, monkeypatch: Any) -> None:
     monkeypatch.setattr("rota.sched.client.cancel.PORTION", 1)
-    batches.submit(*(Submission(_call("a"), after("1h")) for _ in range(2)), regardless=True)
+    batches.submit(*(Submission(_call("a"), after("1h"), key=key) for key in "xy"), regardless=True)
     started: list[str] = []
     done = batches.client.cancel(everything=True, progress=lambda _: started.extend(batches.start()))
     assert (started, len(done.targets)) == ([], 3)
@@ -475,9 +475,9 @@ def test_no_change_makes_a_waiting_job_due_and_its_own_time_counts(batches: Batc
     assert batches.start() == ["last"]
 
 
-def test_a_cancel_reaches_the_members_only_on_request(batches: Batches) -> None:
-    inner = Submission(_call("b"), needs=[Submission(_call("c"), after(60))])
-    last = batches.submit("a", inner, Submission(_call("d"), after(60)))
+def test_a_cancel_reaches_members_with_job_keys_only_on_request(batches: Batches) -> None:
+    inner = Submission(_call("b"), key="b", needs=[Submission(_call("c"), after(60))])
+    last = batches.submit(Submission(_call("a"), key="a"), inner, Submission(_call("d"), after(60), key="d"))
     batches.start()
     assert batches.client.cancel(last).job
     assert len(batches.client.cancel(last, members=True, dry_run=True).targets) == 4
@@ -597,18 +597,18 @@ def test_a_pause_with_members_reaches_all_depths_and_those_that_are_added(batche
     assert batches.start() == ["c", "e"]
 
 
-def test_a_plain_pause_leaves_the_members_alone_also_after_one_with_members(batches: Batches) -> None:
-    last = batches.submit("a")
+def test_a_plain_pause_leaves_members_with_job_keys_alone_also_after_one_with_members(batches: Batches) -> None:
+    last = batches.submit(Submission(_call("a"), key="a"))
     batches.start()
     batches.client.pause(last, members=True)
     batches.client.resume(last)
     done = batches.client.pause(last)
-    batches.add("a", "b")
+    batches.add("a", "b", key="b")
     assert (done.waits, done.members, batches.start()) == (True, None, ["b"])
 
 
 def test_the_members_of_a_cancelled_job_can_be_paused_and_resumed(batches: Batches) -> None:
-    last = batches.submit("a")
+    last = batches.submit(Submission(_call("a"), key="a"))
     batches.client.cancel(last)
     assert (batches.client.pause(last, members=True).members, batches.start()) == (1, [])
     assert (batches.client.resume(last, members=True).members, batches.start()) == (1, ["a"])

@@ -128,8 +128,11 @@ def test_a_waiting_job_has_no_time_of_its_next_run(box):
     assert ("waits for 1 of 1 job" in text, "9999-12-" in text) == (True, False), text
 
 
-def test_cancel_takes_the_members_only_on_request(box):
-    assert "job ended" in rota("cancel", batch(1))
+def test_cancel_takes_shared_members_only_on_request(box):
+    assert "job ended, 1 member cancelled: " in rota("cancel", batch(1))
+    assert "member" not in rota(
+        "cancel", rota("submit", "report", "--needs", box.client.submit(part.call(1)).id).strip()
+    )
     job = batch(2, 3)
     assert "3 jobs cancelled (dry run" in rota("cancel", job, "--members", "--dry-run")
     assert "3 jobs cancelled" in rota("cancel", job, "--members")

@@ -326,7 +326,7 @@ def test_the_children_end_with_their_parent(shop, day, way):
 
 @on_two
 @pytest.mark.parametrize("state", ["scheduled", "asleep"])
-def test_a_pause_or_resume_of_the_parent_alone_names_what_becomes_of_its_children(shop, day, state):
+def test_a_pause_and_a_resume_of_a_parent_reach_its_children_and_say_so(shop, day, state):
     def napping(ctx: Context):
         ctx.sleep("nap", 60)
 
@@ -335,7 +335,9 @@ def test_a_pause_or_resume_of_the_parent_alone_names_what_becomes_of_its_childre
 
     inner, job, client = child(shop, napping), shop.submit(flow), shop.client
     settle(shop)
-    assert "its members go on" in _of_members(client, client.pause(job), "pause")
+    assert _of_members(client, client.pause(job), "pause") == "; 1 member paused"
+    assert (shop.client.get(next(iter(client.members(job))).job_id).state, settle(shop)) == ("paused", [])
+    assert _of_members(client, client.resume(job), "resume") == "; 1 member resumed"
     client.pause(job, members=True)
     assert " member stays paused" in _of_members(client, client.resume(job), "resume")
 

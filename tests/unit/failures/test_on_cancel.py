@@ -147,6 +147,7 @@ def test_a_call_counts_as_finished_even_if_the_parent_has_not_got_its_result(app
         job = trip.call().submit()
         _, child = sandbox.run_due()
         sandbox.client.pause(job)
+        sandbox.client.resume(child.job_id)
         sandbox.client.signal(child.job_id, "go")
         sandbox.run_due()
         sandbox.client.cancel(job)

@@ -248,7 +248,7 @@ def test_a_batch_meets_a_limit_a_snooze_on_dead_and_a_pause():
 
     with Sandbox(crossed) as sandbox:
         client = sandbox.client
-        job = client.submit(last.call(), needs=[step.call(n) for n in (1, 10, 0)])
+        job = client.submit(last.call(), needs=[client.submit(step.call(n)) for n in (1, 10, 0)])
         client.pause(job)
         sandbox.advance("1h")
         assert sorted(seen) == ["snoozed", "step"]
