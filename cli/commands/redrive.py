@@ -97,7 +97,7 @@ def redrive(
     some = None
     if pairs or args:
         args, some = _read_for(client, _selected(client, runs or [], which), args, pairs)
-    which |= {"args": args, "set_arg": some, "per_second": rate, "still_wanted": still_wanted}
+    which |= {"args": args, "set_arg": some, "per_second": rate, "from_step": from_step, "still_wanted": still_wanted}
     _carry_out(client.redrive, "redriven", runs or [], **which)
 
 
