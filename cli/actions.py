@@ -105,7 +105,7 @@ ACTIONS: dict[str, Action] = {
     "update": Action(
         "update",
         "Edit",
-        "Only the fields that you edit are changed. The new schedule starts with its next tick.",
+        "Only the fields that you edit are changed. If you move the time, the current day, week or month keeps its one run.",
         [
             Input("cron", "Cron expression"),
             Input("every", "Interval", hint="such as 30s, 5m or 26h"),

@@ -57,6 +57,8 @@ def _lines(each: Applied) -> Iterator[str]:
         if each.what != "added":
             text = f"{before} -> {text}" if before != text else f"{text} (changed in a part that only --json shows)"
         yield f"    {name}: {text}"
+    if each.next_ticks:
+        yield f"    next ticks: {', '.join(each.next_ticks)}"
 
 
 def _brief(name: str, value: object) -> str:

@@ -18,6 +18,7 @@ lazy from rota.sched.model.backfill import Backfilled
     options={
         **RATE,
         "unknown": flag("--unknown", "Also run ticks of which the store has no record. They may have run before."),
+        "still_wanted": flag("--still-wanted", "Also run ticks that someone has cancelled or discarded."),
         **DRY_RUN,
     },
 )
@@ -28,6 +29,7 @@ def backfill(
     *,
     rate: float | None,
     unknown: bool,
+    still_wanted: bool,
     dry_run: bool,
     client: Client,
 ) -> None:
@@ -51,7 +53,9 @@ def backfill(
             output.report(row, f"{output.run_id(batch.job_id, gap.scheduled_for)} {gap.reason}: {gap.detail}")
 
     try:
-        done = client.backfill(job, start, end, per_second=rate, unknown=unknown, dry_run=dry_run, progress=show)
+        done = client.backfill(
+            job, start, end, per_second=rate, unknown=unknown, still_wanted=still_wanted, dry_run=dry_run, progress=show
+        )
     except KeyboardInterrupt, Unreachable:
         if not dry_run:
             output.complain(f"interrupted: at least {added} backfilled; the same command continues with the rest")
@@ -71,6 +75,7 @@ def _print_counts(result: Backfilled, verb: str, rate: float | None, *, dry_run:
     last = f", the last one in {output.duration((runs - 1) / rate)}" if rate and runs > 1 else ""
     output.say(f"{runs} of {count_text(result.ticks, 'tick')} {verb}{last}")
     remedies = {"dead": f": `rota redrive {job}` runs them again", "unknown": ": --unknown runs them, too"}
+    remedies |= dict.fromkeys(("cancelled", "discarded"), ": --still-wanted runs them, too")
     remedies["acted_outside"] = " the steps, as in an undoing, before a discard: submit a job for any missing work"
     remedies["cleaned_up"] = (
         " after a cancel, so a new run would skip steps that were undone: submit a job for the work"

@@ -10,6 +10,7 @@ from rota.cli.commands.signal import signal_value
 from rota.cli.common import command
 from rota.cli.options import (
     DEFINITION,
+    DRY_RUN,
     ENCODING,
     NEW_ARG,
     REASON,
@@ -161,6 +162,8 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
                 _print_result(client, ref, wait)
             return
     output.report(_described(ref), ref.id)
+    if ref.next_ticks:
+        output.complain(f"the schedule has changed, and its next ticks are {', '.join(ref.next_ticks)}")
     if (
         ref.duplicate and key and not single["on_conflict"] and sys.stderr.isatty()
     ):  # for a script, a repetition is routine
@@ -227,7 +230,7 @@ def _print_result(client: Client, ref: JobRef, timeout: str) -> None:
 
 
 def _described(ref: JobRef) -> dict[str, Any]:
-    return {"job_id": ref.id, "duplicate": ref.duplicate}
+    return {"job_id": ref.id, "duplicate": ref.duplicate} | ({"next_ticks": ref.next_ticks} if ref.next_ticks else {})
 
 
 @command(
@@ -244,6 +247,7 @@ def _described(ref: JobRef) -> dict[str, Any]:
         "queue": text("A new queue, from the next run on.", "QUEUE"),
         "version": count("Reject the change unless the job has this version. `rota show` prints it."),
         "run_now": flag("--run-now", "Also start an extra run of a schedule now."),
+        **DRY_RUN,
         **REASON,
     },
 )
@@ -251,13 +255,13 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
     """Change a stored job.
 
     Everything that you do not name stays the same, but --every drops the options that only cron has. The value `none` restores the
-    default of a policy, as in `--jitter none`. The new schedule starts with its next tick, and no tick runs twice. If you change the
-    times of a paused schedule, Rota skips the ticks that it has missed.
+    default of a policy, as in `--jitter none`. If you change a schedule's times, the current day, week or month keeps its one
+    run. The command prints the next ticks. The ticks that a paused schedule has missed are then left for `rota backfill`.
     """
     target = job or name
     if target is None or (job and name):
         raise UsageError("give one job: its id, its name or its job key")
-    change = {option: definition.pop(option) for option in ("args", "version", "run_now", "reason")}
+    change = {option: definition.pop(option) for option in ("args", "version", "run_now", "dry_run", "reason")}
     if (pairs := split_pairs(definition.pop("arg") or (), "--arg")) or change["args"]:
         view, known = client.get(target), client.run(client.store.handlers())
         stored = view.job or next(iter(view.runs), {})
@@ -273,7 +277,11 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
         values["queue"] = queue
         advise_queue(queue, client.run(client.store.handlers()))
     done = client.update(target, when, **change, **values)
-    output.report(asdict(done), f"{target}: {', '.join(_edited(done))}{common.still_paused(client, done.job_id)}")
+    words = f"{target}: {', '.join(_edited(done))}{common.still_paused(client, done.job_id)}"
+    if change["dry_run"]:
+        output.report(asdict(done) | {"dry_run": True}, f"{words} (dry run: nothing has changed)")
+        return
+    output.report(asdict(done), words)
     if "cron" in values and (row := client.get(done.job_id).job):
         advise(stored_schedule(row["schedule"]))
     runs = client.get(done.job_id).runs if queue is not None else []
@@ -286,7 +294,11 @@ def _edited(done: Edited) -> Iterator[str]:
     yield f"version {done.version}" if done.changed else f"nothing to change, version {done.version}"
     awaited = AWAITED.get(due_waits_for(done.due))
     yield f"waits for {awaited}, and runs at {done.next} at the earliest" if awaited else f"next at {done.next}"
-    if done.runs or done.skipped:
-        yield f"ticks that were already due: {done.runs} run" + (", the others are skipped" if done.skipped else "")
+    if later := done.next_ticks[1:]:
+        yield f"then at {' and '.join(later)}"
+    if done.runs:
+        yield f"ticks that were already due: {done.runs} run"
+    if done.skipped:
+        yield "it skips ticks that are due, or whose period has had its run"
     if done.run:
         yield f"extra run now: {output.run_id(done.job_id, done.run)}"

@@ -15,8 +15,9 @@ from rota.cli.web.formats import described, run_id
 from rota.sched.base.durations import offset_text, rfc3339, seconds_between
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.client.explain.findings import is_sleep
-from rota.sched.model.backfill import PORTION, UNKNOWN, Gap, passed_ticks, times_since
+from rota.sched.model.backfill import PORTION, UNKNOWN, Gap
 from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.model.former_times import passed_ticks, times_since
 lazy from rota.cli.web.connections import Desk, Reader
 lazy from rota.sched.store.views import JobView, Row
 lazy from rota.sched.timing.schedule import Schedule
@@ -48,7 +49,7 @@ async def gaps(client: Reader, job: Row | None, now: str) -> dict[str, Any] | No
         return None
     cursor = datetime.fromisoformat(job["scheduled_for"])
     end = min(cursor, datetime.fromisoformat(now))
-    start = await asyncio.to_thread(_start, schedule, cursor, end)
+    start = await asyncio.to_thread(_start, schedule, job, end)
     try:
         found = await client.latest_gaps(job["id"], start, end)
     except NotFound, Refused, UsageError:  # it has just ended, or the store cannot backfill
@@ -68,14 +69,14 @@ async def gaps(client: Reader, job: Row | None, now: str) -> dict[str, Any] | No
     }
 
 
-def _start(schedule: Schedule, cursor: datetime, end: datetime) -> datetime:
+def _start(schedule: Schedule, job: Row, end: datetime) -> datetime:
     """Returns how far back to look for gaps: the start of the longest span with at most PORTION ticks.
 
-    A backfill checks that many ticks in one transaction. `cursor` is the schedule's next tick.
+    A backfill checks that many ticks in one transaction.
     """
     start = end
     for span in _SPANS:
-        if next(islice(passed_ticks(schedule, cursor, end - span, end), PORTION, None), None):
+        if next(islice(passed_ticks(schedule, job, end - span, end), PORTION, None), None):
             break
         start = end - span
     return start

@@ -7,6 +7,8 @@ from typing import NamedTuple
 
 AMBIGUOUS = "is in more than one app"
 """Follows a handler's name in a refusal. A client of the broker then tries the full name."""
+BY_OVERLAP = "cancelled by overlap=cancel_other"
+"""Begins the reason of a run that a later tick has cancelled."""
 NEEDS_JOB, _THROUGH = "it needs job ", ", which cannot run, because "
 OUTSIDE = "a submit, signal or commit outside the steps"
 """Stands in the place of a step's name, if the handler has acted on an error in that way (`FailedStep.then`)."""

@@ -31,7 +31,7 @@ after a second, and the pause lets it claim that tick.
 def backfilling(store: Store, how: Backfill, per_second: float | None, progress: Progress | None) -> Plan[Backfilled]:
     """Backfills a range. Raises as `Client.backfill`."""
     check_target(how.job)
-    check_flags(dry_run=how.dry, unknown=how.unknown)
+    check_flags(dry_run=how.dry, unknown=how.unknown, still_wanted=how.still_wanted)
     check_callback(progress, "progress")
     rate = how_to_redrive(how.by, None, per_second).per_second
     how = how._replace(spacing=1 / rate if rate else 0.0)

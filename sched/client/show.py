@@ -116,13 +116,8 @@ def _in_series(job: Row | None, first: str, tick: str, last: str) -> bool:
 
 
 def _is_to_come(job: Row, tick: str) -> bool:
-    return bool(tick > job["scheduled_for"]) and is_tick_of(job, tick)
-
-
-def is_tick_of(job: Row, tick: str) -> bool:
-    """Whether a time is a tick of the job's present schedule."""
-    schedule = stored_schedule(job["schedule"])
-    return schedule is not None and _is_tick(schedule, tick, job["scheduled_for"])
+    schedule, cursor = stored_schedule(job["schedule"]), job["scheduled_for"]
+    return bool(tick > cursor) and schedule is not None and _is_tick(schedule, tick, cursor)
 
 
 def _is_tick(schedule: Schedule, tick: str, anchor: str) -> bool:

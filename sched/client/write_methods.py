@@ -202,6 +202,7 @@ class WriteMethods(Base):
         arg: Mapping[str, Any] | None = None,
         version: int | None = None,
         run_now: bool = False,
+        dry_run: bool = False,
         by: str | None = None,
         reason: str | None = None,
         connection: object | None = None,
@@ -211,9 +212,9 @@ class WriteMethods(Base):
 
             client.update("nightly-refresh", tz="Europe/Rome", misfire="skip", reason="moved")
 
-        No tick runs twice. If you change a schedule's times, the new ones start after now. Ticks that are already due then follow
-        the old definition, or are skipped if the schedule is paused. Repeating an update changes nothing, except with `run_now` or
-        `after`.
+        If you change a schedule's times, the current day, week or month keeps its one run, and the answer has the next ticks. Ticks
+        that are already due follow the old definition, or are left for a backfill if the schedule is paused. Repeating an update
+        changes nothing, except with `run_now` or `after`.
 
         Args:
             target: the result of `submit`, the job's id, its name or its job key.
@@ -224,6 +225,7 @@ class WriteMethods(Base):
             version: the version that you based your change on, from `get`. If someone has changed the job since, the update
                 fails.
             run_now: also start an extra run of a schedule now, as `trigger` does.
+            dry_run: change nothing, and return the same answer.
             by: the name for the job's record of changes. Default: the name of this client.
             reason: the reason for the record.
             connection: changes the job in a transaction of yours, as for `submit`. The change takes effect when you commit.
@@ -239,7 +241,15 @@ class WriteMethods(Base):
         """
         args, arg = by_name(args), by_name(arg)
         change = Update(
-            self._by(by), reason, when=when, args=args, arg=arg, parts=parts, version=version, run_now=run_now
+            self._by(by),
+            reason,
+            when=when,
+            args=args,
+            arg=arg,
+            parts=parts,
+            version=version,
+            run_now=run_now,
+            dry_run=dry_run,
         )
         if (connection := plans.joining(self.store, connection)) is not None:
             edited: Edited = yield connection, self.store.borrowed_change(named(target), change)
@@ -321,6 +331,7 @@ class WriteMethods(Base):
         *,
         per_second: float | None = None,
         unknown: bool = False,
+        still_wanted: bool = False,
         dry_run: bool = False,
         progress: Callable[[Backfilled, int], object] | None = None,
     ) -> Plan[Backfilled]:
@@ -328,8 +339,9 @@ class WriteMethods(Base):
 
             client.backfill("nightly-refresh", "2026-11-01", "2026-11-30", dry_run=True)
 
-        It leaves out ticks that have succeeded, are alive or dead, or have not been claimed yet. Rota commits after each batch of
-        1,000 ticks, and does not wait for the runs. If the backfill is interrupted, the same call continues with the rest.
+        It leaves out ticks that have succeeded, are alive or dead, have not been claimed yet, or that someone has cancelled or
+        discarded. Rota commits after each batch of 1,000 ticks, and does not wait for the runs. If the backfill is interrupted, the
+        same call continues with the rest.
 
         Args:
             target: the result of `submit`, or the id, name or job key of the schedule.
@@ -337,6 +349,7 @@ class WriteMethods(Base):
                 schedule's zone.
             per_second: the rate at which the runs start. Default: all at once.
             unknown: also run ticks that have no record in the store. They may have run before.
+            still_wanted: also run ticks that someone has cancelled or discarded.
             dry_run: change nothing, and return the gaps with their reasons.
             progress: a function that is called after each batch, with the result of the batch and the number of ticks in the
                 range. If it raises an exception, the backfill stops.
@@ -346,7 +359,7 @@ class WriteMethods(Base):
             Refused: the job runs only once, or the range has unknown ticks without `unknown` or `dry_run`. Then nothing has changed.
             UsageError: the range is invalid or has more than 100,000 ticks, or the store cannot backfill.
         """
-        how = Backfill(named(target), start, end, self.name, unknown=unknown, dry=dry_run)
+        how = Backfill(named(target), start, end, self.name, unknown=unknown, still_wanted=still_wanted, dry=dry_run)
         return (yield from backfilling(self.store, how, per_second, progress))
 
     @request

@@ -43,7 +43,8 @@ def answerable(reply_to: object, user: str) -> bool:
 def stored(ref: JobRef) -> dict[str, Any]:
     """The answer to a submit. It has `cancelled` only if the key belongs to a cancelled job."""
     cancelled = {"cancelled": ref.cancelled} if ref.cancelled else {}
-    return {"ok": True, "job_id": ref.id, "duplicate": ref.duplicate, **cancelled}
+    ticks = {"next_ticks": [*ref.next_ticks]} if ref.next_ticks else {}
+    return {"ok": True, "job_id": ref.id, "duplicate": ref.duplicate, **cancelled, **ticks}
 
 
 def changed(done: Cancelled | Edited | PauseResult | Triggered) -> dict[str, Any]:
@@ -53,6 +54,7 @@ def changed(done: Cancelled | Edited | PauseResult | Triggered) -> dict[str, Any
             result = done.to_json()
         case Edited():
             result = {"job_id": done.job_id, "version": done.version, "changed": done.changed, "next": done.next}
+            result |= {"next_ticks": [*done.next_ticks]} if done.next_ticks else {}
         case PauseResult():
             result = {"job_id": done.id, "paused": done.paused, "changed": done.changed, "by": done.by}
             result |= {} if done.members is None else {"members": done.members}

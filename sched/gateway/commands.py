@@ -260,6 +260,7 @@ def _read_change(body: dict[str, Any], delivery: Delivery, user: str) -> Command
         when = None if body.get("when") is None else when_from_json(body["when"])
         fields |= {"when": when, "args": body.get("args"), "arg": body.get("arg"), "parts": body.get("set") or {}}
         fields |= {"version": body.get("version"), "run_now": bool(body.get("run_now"))}
+        fields["dry_run"] = bool(body.get("dry_run"))
         fields["digest"] = _digest(body, delivery, user)[:8]
     return partial(_on_target, body["id"], sender, _change, change(**fields))
 

@@ -8,7 +8,7 @@ any row is *unknown*, because it may have run.
 
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta
 from itertools import takewhile
@@ -17,11 +17,11 @@ from typing import Any, NamedTuple
 from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import rfc3339, shifted, utc
 from rota.sched.base.errors import UsageError
-from rota.sched.base.stored_words import Skip, without_outcome
+from rota.sched.base.stored_words import BY_OVERLAP, Skip, without_outcome
 from rota.sched.model.attempts import ACTED_OUTSIDE
+from rota.sched.model.former_times import times_since
 from rota.sched.model.states import STATES
 from rota.sched.timing.backlog import Backlog
-from rota.sched.timing.edit import RULES
 from rota.sched.timing.plan import Skipped
 from rota.sched.timing.ticks import ticks_after
 from rota.sched.timing.zones import instant_in
@@ -45,8 +45,6 @@ UNKNOWN = "unknown"
 _NO_RECORD = "history has no record of it, or lacks a later day, so it may have run"
 _SETTLED = {each: each for each in ("succeeded", "dead", ACTED_OUTSIDE)} | {str(state): "alive" for state in STATES}
 """The states of the ticks that a backfill does not run again, each with its key in `Backfilled.left`."""
-_EARLIEST = datetime.fromisoformat("0010-01-01T00:00Z")
-"""The earliest start of a range. The search for ticks also reads earlier times, which would overflow in the year 1."""
 
 Bound = datetime | date | str
 
@@ -72,8 +70,9 @@ class Backfilled:
     ticks: the number of ticks in the range that lie before the schedule's next tick.
     gaps: the missed and the unknown ticks among them, the oldest first. Each has `scheduled_for`, `reason` and `detail`.
     runs: the runs that were added, or that a dry run would add.
-    left: the numbers of the ticks that were not missed, under the keys `succeeded`, `alive` and `dead`. `acted_outside` counts
-        those that were discarded after an effect outside their steps, and `cleaned_up` those whose steps an `on_cancel` may have undone.
+    left: the numbers of the ticks that were not missed, under the keys `succeeded`, `alive` and `dead`. `cancelled` and
+        `discarded` count those that someone has ruled out. `acted_outside` counts those that were discarded after an effect outside
+        their steps, and `cleaned_up` those whose steps an `on_cancel` may have undone.
     unfired: the first tick that is due, but that no scheduler has claimed yet, if the range goes that far.
     paused: whether the schedule is paused.
     """
@@ -101,6 +100,7 @@ class Backfill(NamedTuple):
     start, end: the range, including both ends.
     spacing: the time between the starts of two runs, in seconds. 0 starts them at once.
     unknown: also run the unknown ticks.
+    still_wanted: also run the ticks that someone has cancelled or discarded.
     due_from: the earliest due time of the next run.
     tick_due: the schedule had a due tick during the last batch. The batch locked the schedule, so a scheduler may not
         have been able to claim that tick. The client therefore pauses longer before this batch.
@@ -115,6 +115,7 @@ class Backfill(NamedTuple):
     by: str
     spacing: float = 0.0
     unknown: bool = False
+    still_wanted: bool = False
     dry: bool = False
     due_from: datetime | None = None
     tick_due: bool = False
@@ -155,25 +156,6 @@ def _instant(bound: Bound, what: str, tz: str, *, last: bool = False) -> datetim
     if not isinstance(bound, date | str):
         raise UsageError(f"{what} is {quoted(bound)}: give a date, an aware datetime, or RFC 3339 text")
     return instant_in(str(bound), what, tz, last=last)
-
-
-def passed_ticks(schedule: Schedule, cursor: datetime, start: datetime, end: datetime) -> Iterator[datetime]:
-    """The ticks from `start` to `end` that lie before the job's next tick, `cursor`."""
-    before = max(start, _EARLIEST) - timedelta.resolution
-    return takewhile(lambda tick: tick <= end and tick < cursor, ticks_after(schedule, before, cursor))
-
-
-def times_since(changes: Sequence[Mapping[str, Any]]) -> str:
-    """Returns the time of the last change to a schedule's timing, from its record of changes. Empty if there was none.
-
-    The record keeps only the latest changes. If it has dropped an update, that update may have changed the timing, so
-    the time of the oldest remaining entry is returned.
-    """
-    retimed = [each["at"] for each in changes if each["did"] == "changed" and set(each.get("to") or ()) & set(RULES)]
-    if retimed:
-        return str(retimed[-1])
-    lost = changes and changes[0].get("version", 1) - (changes[0]["did"] == "changed") > 1
-    return str(changes[0]["at"]) if lost else ""
 
 
 def no_ticks(schedule: Schedule, first: str, gaps: Iterable[Gap], job: Mapping[str, Any]) -> set[Gap]:
@@ -230,6 +212,11 @@ def find_gaps(
     return gaps, left
 
 
+def is_ruled_out(outcome: str, reason: str | None) -> bool:
+    """Whether a person or the handler has decided that the tick of an ended run shall not run."""
+    return outcome in {"cancelled", "discarded"} and not (reason or "").startswith(BY_OVERLAP)
+
+
 def _last_of(row: Recorded) -> str | None:
     return Skip.of(row.reason).last if row.state == "skipped" else None
 
@@ -243,7 +230,7 @@ def _gap(tick: str, row: Recorded, changes: Sequence[Mapping[str, Any]]) -> Gap:
     if row.state != "skipped":
         return Gap(tick, row.state, without_outcome(row.state, row.reason))
     skip = Skip.of(row.reason)
-    if skip.policy == "misfire" and (pause := pause_at(changes, tick)):
+    if skip.policy != "overlap" and (pause := pause_at(changes, tick)):
         return Gap(tick, "pause", f"{pause['by']} had paused the job at {pause['at']}")
     return Gap(tick, skip.policy, skip.said_from(row.tick))
 

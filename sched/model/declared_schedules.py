@@ -1,7 +1,7 @@
 """The rules of `rota apply`, which stores the schedules that an app declares in its code. Pure.
 
-This module compares a declared schedule with the stored one. It also defines `Memory`, which keeps a later apply from
-restarting a schedule that has ended, or from undoing a pause.
+This module compares a declared schedule with the stored one. It also defines `Memory`, which keeps a later apply or
+upsert from restarting a schedule that has ended.
 """
 
 import json
@@ -26,23 +26,30 @@ class Applied(NamedTuple):
 
     what: `added`, `changed` or `removed`. `ended` if the declared schedule has no further tick.
     before, after: the fields that differ, with their old and new values.
+    next_ticks: the next three ticks of a schedule that was added or changed.
     """
 
     name: str
     what: Literal["added", "changed", "removed", "ended"]
     before: Mapping[str, Any]
     after: Mapping[str, Any]
+    next_ticks: tuple[str, ...] = ()
+
+
+SUBMITTED = ""
+"""Stands in the place of an app for the `Memory` of a schedule that was submitted."""
 
 
 class Memory(NamedTuple):
-    """The record of a declared schedule, which outlasts its job and history. Schedulers never update it.
+    """The record of a named schedule, which outlasts its job and history. Schedulers never update it.
 
     job: the id of its latest job.
-    request: the hash of its definition in the code, at the latest apply. Empty if it is unknown.
+    request: the hash of its definition at the latest apply or upsert. Empty if it is unknown.
     runs: the runs that have counted against `max_runs` so far, in all its jobs.
     finally_runs: the highest value that `runs` can reach if the job continues until its schedule ends. Once the job is
         gone, an apply takes this as `runs`, unless history shows that a cancel ended the job earlier.
     pause: who had paused the job when it was cancelled, and why.
+    was_cancelled: whether a cancel has ended the job.
     """
 
     job: str | None = None
@@ -50,21 +57,21 @@ class Memory(NamedTuple):
     runs: int = 0
     finally_runs: int = 0
     pause: list[Any] | None = None
+    was_cancelled: bool = False
 
-    def of_job(self, job_id: str, schedule: Schedule | None, cursor: datetime, left: int | None) -> Memory:
-        """Returns the record for a job that exists.
-
-        `cursor` is its next scheduled time, and `left` is what remains of its `max_runs`.
-        """
-        if schedule is None or schedule.max_runs is None or left is None:
-            return Memory(job_id, self.request, self.runs, self.runs)
-        runs = max(self.runs, schedule.max_runs - left)
+    def of_job(self, job_id: str, schedule: Schedule | None, cursor: datetime, runs: int) -> Memory:
+        """Returns the record for a job that exists, whose next tick is `cursor`, and which has had `runs` runs."""
+        runs = max(self.runs, runs)
+        if schedule is None or schedule.max_runs is None:
+            return Memory(job_id, self.request, runs, runs)
         ticks = None if schedule.end is None else Backlog(schedule, cursor, max(cursor, schedule.end)).count()
-        return Memory(job_id, self.request, runs, runs + min(left, ticks or left))
+        return Memory(
+            job_id, self.request, runs, min(max(runs, schedule.max_runs), runs + (ticks or schedule.max_runs))
+        )
 
     def cancelled(self, by: str | None, reason: str | None) -> Memory:
         """Returns the record after a cancel. If the job was paused, `by` and `reason` say who paused it and why."""
-        return self._replace(finally_runs=self.runs, pause=None if by is None else [by, reason])
+        return self._replace(finally_runs=self.runs, pause=None if by is None else [by, reason], was_cancelled=True)
 
 
 def memories(text: str | None) -> dict[str, Memory]:
@@ -85,6 +92,12 @@ def next_run(schedule: Schedule, runs: int, now: datetime) -> datetime | None:
     if schedule.max_runs is not None and runs >= schedule.max_runs:
         return None
     return first_tick(schedule, now) if schedule.end is None else next_tick(schedule, now, now)
+
+
+def runs_so_far(schedule: Any, left: int | None, counted: int | None) -> int:
+    """The runs of a stored schedule, from its columns. Before Rota 0.8, the store counted only what was `left` of `max_runs`."""
+    most = schedule.get("max_runs") if isinstance(schedule, dict) else None
+    return most - left if isinstance(most, int) and left is not None else counted or 0
 
 
 def owner(policy: object) -> str | None:

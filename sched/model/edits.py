@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
 from rota.sched.base.arguments import check_count, check_flags, check_text
+from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Conflict, UsageError
 from rota.sched.base.ids import RunKey, check_name, new_job_id, split_run
 from rota.sched.base.masks import mask_json
@@ -22,6 +23,7 @@ from rota.sched.model.policy import OWN, Policy, given
 from rota.sched.timing.advice import warn_of_exclusions
 from rota.sched.timing.policies import warn_about
 from rota.sched.timing.schedule import Once, Schedule, When, in_local_time
+from rota.sched.timing.ticks import ticks_from
 lazy from rota.sched.model.access import Sender
 
 _POLICY = frozenset(OWN)
@@ -39,9 +41,10 @@ class Edited:
     changed: False if the job already had these values, and `run_now` was not set.
     next, due: the job's next tick, and the time when it is due.
     runs: the number of ticks that were already due before the change and still run.
-    skipped: the number of ranges of consecutive ticks that were already due and are skipped.
+    skipped: the number of ranges of consecutive ticks that are skipped: they were already due, or their period has had its run.
     run: the extra run that `run_now` added.
     dropped: the names of the stored arguments that `args` has left out.
+    next_ticks: the next three ticks of a schedule, the first of which is `next`.
     """
 
     job_id: str
@@ -53,6 +56,12 @@ class Edited:
     skipped: int = 0
     run: str | None = None
     dropped: tuple[str, ...] = ()
+    next_ticks: tuple[str, ...] = ()
+
+
+def next_ticks(when: When | None, cursor: datetime, left: int | None) -> tuple[str, ...]:
+    """The ticks that the answer to an edit names."""
+    return tuple(map(rfc3339, ticks_from(when, cursor, min(3, left or 3)))) if isinstance(when, Schedule) else ()
 
 
 class Paused(NamedTuple):
@@ -222,6 +231,7 @@ class Update(Change[Edited]):
     checked: the caller has validated `args` against the handler's code. The store then skips its own check, because the
         signature that workers have announced may be older.
     digest: a short hash of its AMQP message, which distinguishes a copy from another update with the same id.
+    dry_run: give the answer, and change nothing.
     """
 
     when: When | None = None
@@ -232,6 +242,7 @@ class Update(Change[Edited]):
     checked: bool = False
     arg: Mapping[str, Any] | None = None
     digest: str | None = None
+    dry_run: bool = False
 
     def __post_init__(self) -> None:
         Change.__post_init__(self)
@@ -239,7 +250,7 @@ class Update(Change[Edited]):
         warn_about(self.parts.get("catchup_limit"))
         if self.version is not None:
             check_count(self.version, "version")
-        check_flags(run_now=self.run_now)
+        check_flags(run_now=self.run_now, dry_run=self.dry_run)
         check_new_args(self.args, self.arg)
         if self.when is None and not self.parts and self.args is None and not self.arg and not self.run_now:
             raise UsageError("nothing to change: give a schedule, a policy, a queue, args or run_now")

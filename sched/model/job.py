@@ -1,7 +1,7 @@
 """Handler calls, new jobs, and the results of a submit. Pure."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import KW_ONLY, InitVar, dataclass
+from dataclasses import KW_ONLY, InitVar, dataclass, field
 from typing import Any, Literal, NamedTuple, Protocol, Self, SupportsIndex, TypedDict, Unpack
 
 from rota.sched.base import submitter
@@ -258,11 +258,13 @@ class JobRef(_Typed):
         false if an upsert has created or changed its schedule.
     cancelled: if the existing job was cancelled, a text that says who cancelled it, when and why. That job will not run.
         Only a repetition gets such a job, as in a handler's retry. A new submit raises Conflict.
+    next_ticks: the next three ticks, if an upsert has changed a schedule.
     """
 
     id: str
     duplicate: bool
     cancelled: str | None = None
+    next_ticks: tuple[str, ...] = field(default=(), compare=False)
 
     def __copy__(self) -> Self:
         return self

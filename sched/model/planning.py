@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.base.errors import RotaError
+from rota.sched.base.stored_words import BY_OVERLAP
 from rota.sched.timing.plan import GRACE, Advance, advance, due_time, skips_late
 from rota.sched.timing.recompute import by_current_rules, corrected, ran_early, zone_mark
 from rota.sched.timing.schedule import Schedule
@@ -285,7 +286,7 @@ def retimed(job: Any, now: str, ran: Sequence[str], *, back: bool) -> dict[str, 
 
 def replaced_by(tick: datetime) -> str:
     """The reason for cancelling the runs that a new tick replaces."""
-    return f"cancelled by overlap=cancel_other: the tick {rfc3339(tick)} of this job was due"
+    return f"{BY_OVERLAP}: the tick {rfc3339(tick)} of this job was due"
 
 
 def not_computed(error: Exception) -> str:

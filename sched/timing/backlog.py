@@ -25,7 +25,8 @@ class Backlog:
     def count(self) -> int | None:
         """Returns the number of ticks. None if they follow a local clock, and are more than `COUNTED`."""
         if step := self.schedule.step:
-            return (self.until - self.cursor) // step + 1
+            second = next_tick(self.schedule, self.cursor, self.cursor)  # an edit may have left the cursor out of step
+            return 1 if second is None or second > self.until else (self.until - second) // step + 2
         later = takewhile(lambda tick: tick <= self.until, ticks_after(self.schedule, self.cursor, self.cursor))
         found = 1 + sum(1 for _ in islice(later, COUNTED))
         return found if found <= COUNTED else None

@@ -4,17 +4,26 @@ The plan has the job's new cursor, which is its next tick (scheduled time). It a
 before the change: each either becomes a run or is skipped.
 
 The old definition settles these ticks, exactly as a scheduler would if it claimed the job just before the change. So
-the old misfire policy decides which of them run. The first tick of the new definition comes after the change. So a
-change never catches up ticks that the old schedule did not have, and does not itself cause an immediate run. A tick
-whose time has come, but whose jitter has not passed yet, still runs at its original due time.
+the old misfire policy decides which of them run. A tick whose time has come, but whose jitter has not passed yet, still
+runs at its original due time.
+
+The new times start after the change, so a change never causes an immediate run. But if the schedule keeps its period
+(`periods.py`), each period keeps its one run:
+
+- If the period of the coming tick has had its run, that tick is skipped.
+- If the new time has passed in the period of the old cursor, the cursor stays.
 """
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from typing import NamedTuple
 
+from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.backlog import Backlog
+from rota.sched.timing.periods import Period, local, period_of
 from rota.sched.timing.plan import Advance, NewRun, Skipped, advance_all, due_time, sum_missed
 from rota.sched.timing.recompute import ran_early
 from rota.sched.timing.ticks import first_tick, next_tick, previous
@@ -28,17 +37,41 @@ class Exhausted(UsageError):  # noqa: N818 - named like Rota's other errors
     """After the change, the schedule would have no tick left."""
 
 
+class Switch(NamedTuple):
+    """Where a job has changed from one set of times to another. Its record of changes keeps this, for later edits and backfills.
+
+    first: the first tick from then on, in local time.
+    ran: the latest tick before it that has become a run, in local time.
+    until: the former times have no tick after this instant. None if they are unknown.
+    anchor: a tick of the former times.
+    """
+
+    first: datetime
+    ran: datetime | None = None
+    until: datetime | None = None
+    anchor: datetime | None = None
+
+    def to_json(self) -> dict[str, str]:
+        return {name: at.isoformat() for name, at in self._asdict().items() if at is not None}
+
+    @classmethod
+    def from_json(cls, value: dict[str, str]) -> Switch:
+        return cls(**{name: datetime.fromisoformat(at) for name, at in value.items()})
+
+
 @dataclass(frozen=True, slots=True)
 class Place:
     """The state of a stored job before a change.
 
     cursor, due: the next tick, and the time when it is due.
-    since: when the job was created or last changed. Earlier ticks belong to an older definition.
+    since: when the job was created, or its times last changed. Earlier ticks belong to an older definition.
     paused: whether the job is paused.
     live: the number of its runs that have not ended.
-    left: what remains of its `max_runs`. None if there is no limit.
+    runs: the number of its ticks that have become runs.
     missed: the number of ticks that were skipped since its last run. None if there are too many to count.
     ahead: as for `ran_early`.
+    switch: the last change of its times.
+    backfilled: whether a backfill has run the tick before the cursor.
     """
 
     cursor: datetime
@@ -46,25 +79,45 @@ class Place:
     since: datetime
     paused: bool
     live: int
-    left: int | None = None
+    runs: int = 0
     missed: int | None = 0
     ahead: Sequence[datetime] | None = None
+    switch: Switch | None = None
+    backfilled: bool = False
+
+    def passed(self, schedule: Schedule) -> datetime | None:
+        """The tick before the cursor. None if no scheduler has reached a tick of the job's present times."""
+        before = previous(partial(next_tick, schedule, anchor=self.cursor), self.cursor, self.since)
+        if self.switch is None:
+            return before
+        first = self.switch.first.astimezone(UTC)  # it need not be a tick of these times
+        return None if self.cursor <= first else max(before or first, first)
+
+    def ran(self, schedule: Schedule) -> datetime | None:
+        """The latest tick that has become a run, in local time. None if a later tick was missed."""
+        if (passed := self.passed(schedule)) is None:
+            return self.switch and self.switch.ran
+        return self.local(schedule, passed) if self.missed == 0 or self.backfilled else None
+
+    def local(self, schedule: Schedule, tick: datetime) -> datetime:
+        """A tick in local time. A cursor that has stayed through a change of the zone keeps its former zone."""
+        return self.switch.first if self.switch and self.switch.first == tick else local(schedule, tick)
 
 
 @dataclass(frozen=True, slots=True)
 class Amended:
     """The plan of a change.
 
-    settled: the plan for the ticks of the old definition, with the new cursor.
+    settled: the runs and the skipped ticks, with the new cursor.
     ready: the due time of each run in `settled`.
     left: the number of ticks of the new definition that may become runs. None if there is no limit.
-    kept: whether the cursor stays the same.
+    switch: None if the times stay the same.
     """
 
     settled: Advance
     ready: tuple[datetime, ...] = ()
     left: int | None = None
-    kept: bool = False
+    switch: Switch | None = None
 
 
 def amend(old: Schedule | None, new: Schedule, job_id: str, place: Place, now: datetime) -> Amended:
@@ -77,33 +130,79 @@ def amend(old: Schedule | None, new: Schedule, job_id: str, place: Place, now: d
     """
     if old is not None and all(getattr(old, name) == getattr(new, name) for name in RULES):
         due = _due_again(old, new, job_id, place, now)
-        return Amended(Advance((), (), place.cursor, due, place.missed), left=_left(old, new, place.left, 0), kept=True)
+        return Amended(Advance((), (), place.cursor, due, place.missed), left=_left(new, place.runs))
     settled, ready = _settle(old, job_id, place, now)
     # If the clock was set back, a tick that was claimed before must not run again.
-    before = None if old is None else previous(lambda at: next_tick(old, at, place.cursor), place.cursor)
-    after = max(now, place.since, before or place.since)
+    after = max(now, place.since, (old and place.passed(old)) or now)
     anchor = place.cursor if old is not None and old.every is not None and new.every is not None else after
+    if old is None:
+        skipped, switch = [], Switch(local(new, _first(new, after, anchor)))
+    else:
+        ran = place.local(old, settled.runs[-1].at) if settled.runs else None if settled.skipped else place.ran(old)
+        skipped, switch = _Move(old, new, place, after, anchor).switch(ran)
+    first = switch.first.astimezone(UTC)
+    settled = replace(
+        settled, skipped=(*settled.skipped, *skipped), next=first, due=due_time(new, job_id, first, first)
+    )
+    return Amended(settled, ready, _left(new, place.runs + len(settled.runs)), switch)
+
+
+class _Move(NamedTuple):
+    """A change of a schedule's times, which the new ones follow `after` an instant. `anchor` is as for `next_tick`."""
+
+    old: Schedule
+    new: Schedule
+    place: Place
+    after: datetime
+    anchor: datetime
+
+    def switch(self, ran: datetime | None) -> tuple[list[Skipped], Switch]:
+        """Returns the new ticks that are skipped, and where the job goes on. `ran` is its latest run, in local time."""
+        old, new, place, after, anchor = self
+        period = period_of(new, after)
+        if period is None or period != period_of(old, after):
+            return [], Switch(local(new, _first(new, after, anchor)), ran, after, place.cursor)
+        if pending := self._staying(period, ran):
+            return [], Switch(pending, ran, after, place.cursor)
+        skipped, coming = [], _first(new, after, anchor)
+        while ran and period.is_covered(local(new, coming), by=ran):
+            skipped += [Skipped(coming, coming, 1, "edit", f"its {period.name} has had its run, at {rfc3339(ran)}")]
+            coming = _first(new, coming, anchor)
+        # A missed tick that has moved to the coming one is no gap for a backfill.
+        last = Backlog(old, place.cursor, after).last() if place.cursor <= after else place.passed(old)
+        moved = last is not None and period.has_both(place.local(old, last), local(new, coming))
+        until = last - timedelta.resolution if last and moved else after
+        return skipped, Switch(local(new, coming), ran, until, place.cursor)
+
+    def _staying(self, period: Period, ran: datetime | None) -> datetime | None:
+        """The next tick of the old times, in local time, if the new time in its period has passed."""
+        old, new, place, after, anchor = self
+        following = partial(next_tick, new, anchor=anchor)
+        pending = place.cursor if place.cursor > after else next_tick(old, after, place.cursor)
+        passed, coming = previous(following, after + timedelta.resolution), following(after)
+        if pending is None or passed is None or pending > (new.end or pending) or (coming and coming <= pending):
+            return None
+        pending = place.local(old, pending)
+        has_run = ran is not None and period.is_covered(pending, by=ran)
+        return pending if period.has_both(pending, local(new, passed)) and not has_run else None
+
+
+def _first(schedule: Schedule, after: datetime, anchor: datetime) -> datetime:
     try:
-        following = first_tick(new, after, anchor)
+        return first_tick(schedule, after, anchor)
     except UsageError as error:
         raise Exhausted(str(error)) from None
-    due = due_time(new, job_id, following, anchor)
-    return Amended(replace(settled, next=following, due=due), ready, _left(old, new, place.left, len(settled.runs)))
 
 
-def _left(old: Schedule | None, new: Schedule, left: int | None, ran: int) -> int | None:
-    """Returns how many runs the new definition has left. `ran` is the number of runs that this change has just settled.
-
-    Runs from a time when the schedule had no `max_runs` do not count.
-    """
-    if new.max_runs is None:
+def _left(schedule: Schedule, runs: int) -> int | None:
+    """Returns how many runs a schedule has left after this number."""
+    if schedule.max_runs is None:
         return None
-    had = 0 if old is None or old.max_runs is None or left is None else old.max_runs - left + ran
-    if had >= new.max_runs:
+    if runs >= schedule.max_runs:
         raise Exhausted(
-            f"max_runs is {new.max_runs}, but the schedule has already had {had} runs: give a higher number, or cancel the job"
+            f"max_runs is {schedule.max_runs}, but the schedule has already had {runs} runs: give a higher number, or cancel the job"
         )
-    return new.max_runs - had
+    return schedule.max_runs - runs
 
 
 def _due_again(old: Schedule, new: Schedule, job_id: str, place: Place, now: datetime) -> datetime:
@@ -130,7 +229,7 @@ def _settle(old: Schedule | None, job_id: str, place: Place, now: datetime) -> t
 
 def _claimed(old: Schedule, job_id: str, place: Place, now: datetime) -> tuple[Advance, tuple[datetime, ...]]:
     """Settles ticks as claims just before the change would do, and adds a tick that is still waiting for its jitter."""
-    left, missed = place.left, place.missed
+    left, missed = old.max_runs and old.max_runs - place.runs, place.missed
     plan = advance_all(old, job_id, place.cursor, place.due, now, live=place.live, left=left, missed=missed)
     runs = tuple(run for run in plan.runs if not ran_early(run.at, place.ahead))
     ready, missed = (now,) * len(runs), plan.missed

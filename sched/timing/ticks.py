@@ -68,6 +68,11 @@ def ticks_after(schedule: Schedule, after: datetime, anchor: datetime) -> Iterat
         tick = next_tick(schedule, tick, anchor)
 
 
+def ticks_from(schedule: Schedule, cursor: datetime, count: int) -> list[datetime]:
+    """The next `count` ticks of a stored job. The first is its cursor, which an edit may have kept from the former times."""
+    return [cursor, *itertools.islice(ticks_after(schedule, cursor, cursor), count - 1)]
+
+
 def previous(
     following: Callable[[datetime], datetime | None], at: datetime, since: datetime | None = None
 ) -> datetime | None:

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.base.stored_words import Skip
 from rota.sched.client.explain.findings import Fact, Facts, Finding, do, job_name, run_id, say
-from rota.sched.client.show import is_tick_of
-from rota.sched.model.backfill import pause_at, times_since
+from rota.sched.model.backfill import is_ruled_out, pause_at
 from rota.sched.model.declared_schedules import owner, stored_schedule
+from rota.sched.model.former_times import is_passed_tick
 from rota.sched.model.hosted_tasks import ENVELOPES, reader, reader_of
 lazy from rota.sched.store.status import StatusView
 lazy from rota.sched.store.views import JobView, Row
@@ -108,7 +108,7 @@ def _without_backfilled(view: JobView) -> list[Row]:
 def _missed(run: Row, job: Row | None) -> Iterator[Finding]:
     """Suggests the backfill for a missed tick, or for the skipped series that begins there, if it would work."""
     first, reason = run["scheduled_for"], run["reason"] or ""
-    if job and is_tick_of(job, first) and times_since(job["changes"]) <= first:
+    if job and is_passed_tick(job, first) and not is_ruled_out(run["outcome"], reason):
         last = Skip.of(reason).last or first
         remedy = do("backfill", target=job_name(job), first=first, last=last)
         yield Finding("missed", say("missed_tick" if first == last else "missed_ticks"), remedy)

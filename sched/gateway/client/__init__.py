@@ -129,7 +129,9 @@ class BrokerClient:
                 requests.use_full_names(request, refusal)
         # Without a key or a name, a duplicate can only be an earlier copy of this request.
         duplicate = answer["duplicate"] and bool(request.body.keys() & {"key", "name"})
-        return JobRef(answer["job_id"], duplicate, answer.get("cancelled")).typed(call.returns)
+        return JobRef(answer["job_id"], duplicate, answer.get("cancelled"), (*answer.get("next_ticks", ()),)).typed(
+            call.returns
+        )
 
     async def wait(
         self,

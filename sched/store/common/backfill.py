@@ -11,7 +11,7 @@ already has that run as dead. A dry run locks nothing.
 
 from collections.abc import Sequence
 from datetime import datetime
-from itertools import islice
+from itertools import islice, takewhile
 
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.base.errors import NotFound, Refused
@@ -19,6 +19,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.model import backfill as rules
 from rota.sched.model.backfill import PORTION, UNKNOWN, Backfill, Backfilled, Gap
 from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.model.former_times import passed_ticks
 from rota.sched.model.on_cancel import OUTCOMES
 from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
@@ -41,30 +42,41 @@ def next_batch(store: Store, how: Backfill) -> Steps[tuple[Backfilled, Backfill 
     schedule = _schedule(job_id, job)
     cursor = datetime.fromisoformat(job["scheduled_for"])
     start, end = rules.instants(how, schedule.tz)
-    ticks = list(islice(rules.passed_ticks(schedule, cursor, start, end), PORTION + 1))
-    batch = Backfilled(job_id, len(ticks[:PORTION]), paused=job["paused"])
+    found = list(islice(passed_ticks(schedule, job, start, end), PORTION + 1))
+    schedule = found[0][1] if found else schedule  # a batch ends where the schedule's times have changed
+    ticks = [tick for tick, _ in takewhile(lambda each: each[1] is schedule, found[:PORTION])]
+    batch = Backfilled(job_id, len(ticks), paused=job["paused"])
     if cursor <= end and job["next_run_at"] <= rfc3339((yield from store.clock())):
         batch.unfired = job["scheduled_for"]
     if not ticks:
         return batch, None
-    texts = [rfc3339(tick) for tick in ticks[:PORTION]]
+    texts = [rfc3339(tick) for tick in ticks]
     rows = yield from store.recorded(job_id, texts[0], texts[-1], glance=how.dry and how.glance)
     keep, now = (yield from store.kept_seconds()), (yield from store.clock())
     kept_from = "" if keep is None else shifted(rfc3339(now), -keep)[:10]  # stores drop whole days
     batch.gaps, batch.left = rules.find_gaps(texts, rows, job["changes"], kept_from)
     if not how.continued and (unreal := rules.no_ticks(schedule, texts[0], batch.gaps, job)):
         batch.gaps, batch.ticks = [gap for gap in batch.gaps if gap not in unreal], batch.ticks - len(unreal)
-    if undone := (yield from _cleaned_up(store, job, batch.gaps)):
-        batch.gaps, batch.left["cleaned_up"] = [gap for gap in batch.gaps if gap not in undone], len(undone)
+    yield from _leave_out(store, job, batch, still_wanted=how.still_wanted)
     if how.spacing:  # the rate also counts the runs of an interrupted backfill
         how = rules.after(how, [row.at for row in rows if row.backfilled and row.state in STATES])
     fills = rules.fills([gap for gap in batch.gaps if how.unknown or gap.reason != UNKNOWN], how, now)
     if fills and not how.dry:
         yield from store.add_fills(job_id, schedule, fills)
     batch.runs = [RunKey(job_id, fill.tick) for fill in fills]
-    rest = rules.after(how, [fill.due_at for fill in fills])._replace(job=job_id, start=rfc3339(ticks[-1]), end=end)
+    if len(found) == len(ticks):
+        return batch, None
+    rest = rules.after(how, [fill.due_at for fill in fills])
     due = not job["paused"] and job["next_run_at"] <= rfc3339((yield from store.clock()))
-    return batch, rest._replace(tick_due=due, continued=True) if len(ticks) > PORTION else None
+    return batch, rest._replace(job=job_id, start=rfc3339(found[len(ticks)][0]), end=end, tick_due=due, continued=True)
+
+
+def _leave_out(store: Store, job: Row, batch: Backfilled, *, still_wanted: bool) -> Steps[None]:
+    """Moves the gaps that must not run again to `batch.left`."""
+    left = {gap: gap.reason for gap in batch.gaps if not still_wanted and rules.is_ruled_out(gap.reason, gap.detail)}
+    left |= dict.fromkeys((yield from _cleaned_up(store, job, batch.gaps)), "cleaned_up")
+    batch.gaps = [gap for gap in batch.gaps if gap not in left]
+    batch.left.update(left.values())
 
 
 def _cleaned_up(store: Store, job: Row, gaps: Sequence[Gap]) -> Steps[set[Gap]]:

@@ -4,6 +4,8 @@ An upsert of a stored schedule is an update of its whole definition, so it treat
 
 A job's handler and tenant never change, because they decide who may change the job. So, as in `rota apply`, another
 handler or tenant ends the job. A new job takes over its next tick, its pause and the rest of its `max_runs`.
+
+A schedule with an `end` or `max_runs` has the memory of a declared one (`schedule_jobs.py`), so it stays ended.
 """
 
 from collections.abc import Iterable
@@ -12,12 +14,22 @@ from dataclasses import replace
 from rota.sched.base.errors import Conflict, Refused
 from rota.sched.base.ids import IdRange
 from rota.sched.model.access import Sender
-from rota.sched.model.declared_schedules import difference, owner, update_to, with_stored_ticks
-from rota.sched.model.edits import Cancel, Pause, Update
+from rota.sched.model.declared_schedules import (
+    SUBMITTED,
+    Memory,
+    difference,
+    memories,
+    memories_text,
+    next_run,
+    owner,
+    update_to,
+    with_stored_ticks,
+)
+from rota.sched.model.edits import Cancel, Pause, next_ticks
 from rota.sched.model.job import JobRef, NewJob, name_taken, replacing
-from rota.sched.store.common.apply import continue_at, end_locked
 from rota.sched.store.common.changes.locked_job import LockedJob
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
+from rota.sched.store.common.schedule_jobs import after_end, continue_at, end_locked, memory_of, retimed, schedule_of
 lazy from rota.sched.store.common.changes import StoredJob
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Steps
@@ -44,27 +56,69 @@ def upsert(
         if app := owner(row.policy):
             raise Conflict(f"schedule {job.name!r} comes from app {app}: change it in that code, or use another name")
         ref = yield from _change(store, job_id, row, job, own_transaction=own_transaction)
+        yield from _remember(store, job, ref.id)
         yield from write_receipt(store, command, ref.id, ref.duplicate)
         return ref
-    return job
+    if not _can_end(job):
+        return job
+    if isinstance(taken := (yield from _begin(store, job, own_transaction=own_transaction)), JobRef):
+        yield from write_receipt(store, command, taken.id, taken.duplicate)
+    return taken
+
+
+def _can_end(job: NewJob) -> bool:
+    schedule = schedule_of(job)
+    return schedule.max_runs is not None or schedule.end is not None
+
+
+def _begin(store: Store, job: NewJob, *, own_transaction: bool) -> Steps[JobRef | NewJob]:
+    """Stores a schedule whose name has no job, unless it has ended. Returns the job if another submit was faster."""
+    name, schedule = str(job.name), schedule_of(job)
+    memory = yield from after_end(store, job, memories((yield from store.declarations([name])).get(name)), SUBMITTED)
+    if memory.was_cancelled and memory.request != job.request:
+        memory = Memory()  # another plan under the same name
+    if memory.job is not None and next_run(schedule, memory.runs, (yield from store.clock())) is None:
+        if memory.request in {"", job.request}:
+            return JobRef(memory.job, duplicate=True)
+        used_up = schedule.max_runs is not None and memory.runs >= schedule.max_runs
+        remedy = f"raise max_runs above its {memory.runs} runs" if used_up else "give a later end"
+        raise Conflict(f"schedule {name!r} has ended, so this change would never run: {remedy}, or use another name")
+    if (yield from _add(store, job, own_transaction=own_transaction)) != JobRef(job.id, duplicate=False):
+        return job
+    if memory.runs:
+        yield from continue_at(store, job, job.id, memory.runs, None)
+    yield from _remember(store, job, job.id)
+    return JobRef(job.id, duplicate=False)
+
+
+def _add(store: Store, job: NewJob, *, own_transaction: bool) -> Steps[JobRef | Refused]:
+    (ref,) = yield from store.submit([job._replace(on_conflict="refuse")], own_transaction=own_transaction).steps()
+    return ref
+
+
+def _remember(store: Store, job: NewJob, job_id: str) -> Steps[None]:
+    """Writes the memory of a schedule that can end, whose job has just got the definition of `job`."""
+    if _can_end(job) and (row := (yield from store.lock_job(job_id, None))):
+        name, memory = str(job.name), memory_of(Memory(request=job.request), job_id, row)
+        known = memories((yield from store.declarations([name])).get(name))
+        old = known.get(SUBMITTED, Memory())
+        if (old.job, old.request, old.finally_runs) != (memory.job, memory.request, memory.finally_runs):
+            yield from store.write_declarations({name: memories_text({**known, SUBMITTED: memory})})
 
 
 def _change(store: Store, job_id: str, row: StoredJob, job: NewJob, *, own_transaction: bool) -> Steps[JobRef]:
     job, by = with_stored_ticks(job, row._asdict()), job.submitter or "a submit"
     if difference(row._asdict(), job) is None:
         return JobRef(job_id, duplicate=True)
-    locked = LockedJob.of(store, job_id, row)
     if (row.handler, row.tenant) == (job.handler, job.tenant):
-        yield from locked.carry_out(replace(update_to(job, by), id=job.id))  # a repeated try has no second effect
-        return JobRef(job_id, duplicate=False)
-    yield from locked.carry_out(Update(by, when=job.when))  # settles the due ticks, if the times change
-    before = yield from store.lock_job(job_id, None)
-    assert before is not None
-    yield from end_locked(store, job_id, before, Cancel(*replacing(job.id)))
-    (ref,) = yield from store.submit([job], own_transaction=own_transaction).steps()
-    if isinstance(ref, Refused):
+        update = replace(update_to(job, by), id=job.id)  # a repeated try has no second effect
+        edited = yield from LockedJob.of(store, job_id, row).carry_out(update)
+        return JobRef(job_id, duplicate=False, next_ticks=edited.next_ticks)
+    before = yield from retimed(store, job_id, row, job, by)
+    yield from end_locked(store, job_id, before.row, Cancel(*replacing(job.id)))
+    if isinstance(ref := (yield from _add(store, job, own_transaction=own_transaction)), Refused):
         raise ref
-    yield from continue_at(store, job, job.id, before.runs_left, before)
-    if before.paused_by is not None:
-        yield from store.change(job.id, Pause(before.paused_by, before.paused_reason)).steps()
-    return ref
+    row = yield from continue_at(store, job, job.id, before.place.runs, before)
+    if before.row.paused_by is not None:
+        yield from store.change(job.id, Pause(before.row.paused_by, before.row.paused_reason)).steps()
+    return JobRef(ref.id, duplicate=False, next_ticks=next_ticks(job.when, row.scheduled_for, row.runs_left))

@@ -62,6 +62,7 @@ create table rota.job (
   members_paused boolean,                   -- its members are paused with it, including those that are added during the pause
   paused_reason text,
   paused_at timestamptz,
+  runs integer,                             -- ticks that have become runs; null before the first
   -- The checks refuse rows, written by hand, that would make a whole claim fail.
   constraint job_args check (jsonb_typeof(args) = 'object'),
   constraint job_policy check (jsonb_typeof(policy) = 'object' and coalesce(policy -> 'expires' between '0' and '10000000000', true)),

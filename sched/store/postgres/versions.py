@@ -9,10 +9,10 @@ skips a series, so that older releases refuse the schema.
 from rota.sched.base.errors import NotMigrated
 lazy from rota.sched.base.version import __version__
 
-LATEST = "0901"
+LATEST = "0902"
 """The last migration in this package."""
 
-REQUIRED = "0901"
+REQUIRED = "0902"
 """The oldest schema on which this release runs."""
 
 STOP = "0901"

@@ -139,6 +139,10 @@ def redefine(store: Base, job_id: str, columns: Mapping[str, Any]) -> Steps[None
     if by is None:
         changed["paused_reason"] = None
     yield Query(sa.update(t.job).where(t.job.c.id == job_id).values(changed))
+    # An earlier edit may have skipped a tick that is to come after all. Its row would take the place of the run's.
+    early = (_r.job_id == job_id, _r.state == "skipped", _r.scheduled_for >= changed["scheduled_for"])
+    for (tick,) in (yield Query(sa.select(_r.scheduled_for).where(*early))):
+        yield Query(Delete(t.run).where(_r.job_id == job_id, _r.scheduled_for == tick))
 
 
 def add_run(store: Base, job_id: str, at: datetime) -> Steps[None]:

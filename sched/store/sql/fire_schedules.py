@@ -105,6 +105,7 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
             "scheduled_for": rfc3339(move.next),
             "next_run_at": rfc3339(move.due),
             "runs_left": None if left is None else left - move.runs,
+            "runs": (jobs[move.job_id].runs or 0) + move.runs,
             "missed": move.missed,
             "zone_data": move.zone_data,
             "held": False,

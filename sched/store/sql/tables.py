@@ -58,7 +58,7 @@ _TYPES = {
     **dict.fromkeys(("dispatch", "scheduler", "fence", "owner", "watermark", "last"), sa.BigInteger()),
     **dict.fromkeys(("number", "position", "turn", "after_turn"), sa.BigInteger()),
     **dict.fromkeys(
-        ("attempt", "attempts", "losses", "audits", "missed", "runs_left", "version", "pid", "cap", "place"),
+        ("attempt", "attempts", "losses", "audits", "missed", "runs", "runs_left", "version", "pid", "cap", "place"),
         sa.Integer(),
     ),
     **dict.fromkeys(
@@ -142,7 +142,7 @@ job = _table(
     "id",
     _JOB_REQUIRED,
     f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left zone_data ahead"
-    " paused_by paused_reason paused_at members_paused changes needs missed",
+    " paused_by paused_reason paused_at members_paused changes needs missed runs",
     sa.Index("rota_job_due", "queue", "recurring", "paused", "held", "next_run_at"),
     sa.UniqueConstraint("name", name="rota_job_name"),
     sa.CheckConstraint(f"needs is null or next_run_at = '{waits.NEEDS}'", "rota_job_waits_for_others"),

@@ -119,12 +119,12 @@ def test_the_intervals_before_a_submit_have_no_hole(box, monkeypatch, portion):
     assert reasons(box, "2030-03-25", "2030-03-28") == ["unknown"] * 3 + ["pause"]
 
 
-def test_ticks_before_a_change_of_the_times_are_unknown_even_if_the_record_has_lost_it(box):
+def test_ticks_before_a_change_of_the_times_are_unknown_once_the_record_has_lost_it(box):
     miss(box, cron("0 2 * * *"))
     box.client.update("nightly", overlap="skip")
     assert reasons(box) == ["pause"] * 5
     box.client.update("nightly", cron="0 3 * * *")
-    assert reasons(box) == ["unknown"] * 5
+    assert reasons(box) == ["pause"] * 5
     for _ in range(10):
         box.client.pause("nightly")
         box.client.resume("nightly")

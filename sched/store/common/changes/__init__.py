@@ -23,7 +23,7 @@ from rota.sched.store.views import Filter
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Steps
 
-__all__ = ["Paused", "StoredJob", "carry_out", "discard_if_blocking", "note_declared"]
+__all__ = ["LockedJob", "Paused", "StoredJob", "carry_out", "discard_if_blocking", "note_declared"]
 
 
 def carry_out(store: Store, target: str, change: Change[Any]) -> Steps[Any]:

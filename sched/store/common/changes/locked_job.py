@@ -15,7 +15,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import loads
 from rota.sched.handlers.signature import check_args
 from rota.sched.model import edits
-from rota.sched.model.declared_schedules import Memory, memories, memories_text, owner, stored_schedule
+from rota.sched.model.declared_schedules import SUBMITTED, Memory, memories, memories_text, owner, stored_schedule
 from rota.sched.model.edits import (
     Change,
     Definition,
@@ -28,6 +28,7 @@ from rota.sched.model.edits import (
     Triggered,
     Update,
 )
+from rota.sched.model.former_times import retimings
 from rota.sched.model.planning import TickPlan
 from rota.sched.model.policy import Policy
 from rota.sched.model.request import args_text
@@ -35,7 +36,7 @@ from rota.sched.model.waits import due_waits_for
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
 from rota.sched.store.common.older_members import refuse_new_features
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
-from rota.sched.timing.edit import Amended, Place, amend
+from rota.sched.timing.edit import Amended, Place, Switch, amend
 from rota.sched.timing.plan import Advance
 from rota.sched.timing.recompute import zone_mark
 from rota.sched.timing.schedule import Once, Schedule, When
@@ -48,15 +49,15 @@ CHANGES = 20
 
 
 def note_declared(store: Store, job_id: str, row: StoredJob, *, cancelled: bool = False) -> Steps[Memory]:
-    """Updates and returns the record in which `rota apply` counts the runs of a locked schedule.
-
-    A job that no app has declared in its code has no such record, and gets an empty one.
-    """
-    app = owner(row.policy)
-    if app is None or row.name is None:
+    """Updates and returns the memory of a locked schedule. If it has none and no app declares it, it gets an empty one."""
+    if row.name is None:
         return Memory()
-    known = memories((yield from store.declarations([row.name])).get(row.name))
-    memory = known.get(app, Memory()).of_job(job_id, stored_schedule(row.schedule), row.scheduled_for, row.runs_left)
+    app, known = owner(row.policy) or SUBMITTED, memories((yield from store.declarations([row.name])).get(row.name))
+    if app == SUBMITTED and app not in known:
+        return Memory()
+    memory = known.get(app, Memory())
+    memory = Memory() if app == SUBMITTED and memory.job != job_id else memory
+    memory = memory.of_job(job_id, stored_schedule(row.schedule), row.scheduled_for, row.runs_so_far)
     if cancelled:
         memory = memory.cancelled(row.paused_by, row.paused_reason)
     if memory != known.get(app):
@@ -85,16 +86,17 @@ def _definition(row: StoredJob) -> Definition:
 
 
 def _place(row: StoredJob) -> Place:
-    edited = [datetime.fromisoformat(change["at"]) for change in row.changes if change["did"] == "changed"]
+    last = next(reversed(retimings(row.changes)), None)
     return Place(
         row.scheduled_for,
         row.next_run_at,
-        max([row.created_at, *edited]),
+        datetime.fromisoformat(last["at"]) if last else row.created_at,
         paused=row.paused and row.paused_by is not None,
         live=row.live,
-        left=row.runs_left,
+        runs=row.runs_so_far,
         missed=row.missed,
         ahead=row.ahead,
+        switch=Switch.from_json(last["switch"]) if last and "switch" in last else None,
     )
 
 
@@ -126,7 +128,8 @@ class LockedJob:
 
     def _receipt(self, change: Change[Any], kind: type | None = None) -> str | None:
         """Only AMQP commands get receipts, because their copies can arrive after any number of other changes."""
-        return f"{(kind or type(change)).__name__} {self.id} {change.id}" if change.sender else None
+        counts = change.sender and not (isinstance(change, Update) and change.dry_run)
+        return f"{(kind or type(change)).__name__} {self.id} {change.id}" if counts else None
 
     def _done(self, change: Change[Any], *did: str) -> Steps[dict[str, Any] | None]:
         """The receipt or record of this change, if it has already been carried out as one of the kinds `did`."""
@@ -218,24 +221,8 @@ class LockedJob:
         if change.run_now:
             self._check_overlap(new.when)
         dropped = edits.dropped_args(self.row.args, change.args)
-        plan = self._amended(new)
-        revising = bool(self.place.live) and replace(new, when=old.when) != old
-        if plan.settled.fire or plan.settled.skipped:
-            yield from self._settle(plan, new.when)
-        version += new != old
-        columns = self._columns(new, version, plan)
-        yield from self.store.redefine(self.id, columns)
-        if new.when != old.when:
-            timing = {name: columns[name] for name in ("schedule", "scheduled_for", "runs_left")}
-            for row in (self.row, self.row._replace(**timing)):  # the old row first: the update may drop `max_runs`
-                yield from note_declared(self.store, self.id, row)
-        if revising:
-            yield from revise_ticks(self.store, self.id, plan.settled.fire)
-        run = (yield from self._run_now()) if change.run_now else None
-        before, after = edits.differences(old, new)
-        more = {"from": before, "to": after} | ({"run": run} if run else {})
-        yield from self._record(change, "triggered" if new == old else "changed", version=version, **more)
-        yield from self.store.wake(self.id, at_once=bool(plan.ready or run or revising))
+        plan, version = (yield from self._amended(new)), version + (new != old)
+        run = None if change.dry_run else (yield from self._store(change, new, version, plan))
         settled = plan.settled
         assert settled.next is not None
         assert settled.due is not None
@@ -249,7 +236,29 @@ class LockedJob:
             skipped=len(settled.skipped),
             run=run,
             dropped=dropped,
+            next_ticks=edits.next_ticks(new.when, settled.next, plan.left),
         )
+
+    def _store(self, change: Update, new: Definition, version: int, plan: Amended) -> Steps[str | None]:
+        """Carries out the plan of an update. Returns the extra run, if it adds one."""
+        old = self.old
+        revising = bool(self.place.live) and replace(new, when=old.when) != old
+        if plan.settled.fire or plan.settled.skipped:
+            yield from self._settle(plan, new.when)
+        columns = self._columns(new, version, plan)
+        yield from self.store.redefine(self.id, columns)
+        if new.when != old.when:
+            timing = {name: columns[name] for name in ("schedule", "scheduled_for", "runs", "runs_left")}
+            yield from note_declared(self.store, self.id, self.row._replace(**timing))
+        if revising:
+            yield from revise_ticks(self.store, self.id, plan.settled.fire)
+        run = (yield from self._run_now()) if change.run_now else None
+        before, after = edits.differences(old, new)
+        more: dict[str, Any] = {"from": before, "to": after} | ({"run": run} if run else {})
+        more |= {"switch": plan.switch.to_json()} if plan.switch else {}
+        yield from self._record(change, "triggered" if new == old else "changed", version=version, **more)
+        yield from self.store.wake(self.id, at_once=bool(plan.ready or run or revising))
+        return run
 
     def _check_update(self, new: Definition, change: Update) -> Steps[None]:
         """Rejects arguments that the handler cannot take, and changes to a job that the sender may not submit.
@@ -267,7 +276,7 @@ class LockedJob:
             if refusals:
                 raise refusals[0]
 
-    def _amended(self, new: Definition) -> Amended:
+    def _amended(self, new: Definition) -> Steps[Amended]:
         place, now = self.place, self.row.now
         if isinstance(new.when, Once):
             at = new.when.at
@@ -275,10 +284,12 @@ class LockedJob:
             stays = at == place.cursor or due_waits_for(rfc3339(place.due)) != "time"
             return Amended(Advance((), (), at, place.due if stays else max(at, now), place.missed))
         assert new.when is not None
-        old = self.old.when
-        return amend(
-            old if isinstance(old, Schedule) else None, new.when, self.id, replace(place, paused=self.row.paused), now
-        )
+        old = self.old.when if isinstance(self.old.when, Schedule) else None
+        if old and place.missed != 0 and (passed := place.passed(old)):
+            tick = rfc3339(passed)
+            rows = yield from self.store.recorded(self.id, tick, tick, glance=True)
+            place = replace(place, backfilled=any(row.state != "skipped" for row in rows))
+        return amend(old, new.when, self.id, replace(place, paused=self.row.paused), now)
 
     def _settle(self, plan: Amended, new: When | None) -> Steps[None]:
         """Turns ticks that were due under the old definition into runs and history, as a claim does."""
@@ -292,7 +303,7 @@ class LockedJob:
 
     def _columns(self, new: Definition, version: int, plan: Amended) -> dict[str, Any]:
         zone_data = self.row.zone_data
-        if isinstance(new.when, Schedule) and plan.settled.next is not None and not plan.kept:
+        if isinstance(new.when, Schedule) and plan.settled.next is not None and plan.switch:
             zone_data = zone_mark(new.when, plan.settled.next)
         return {
             "queue": new.queue,
@@ -303,9 +314,12 @@ class LockedJob:
             "request": new.request if self.row.name is not None else None,
             "scheduled_for": plan.settled.next,
             "next_run_at": plan.settled.due,
+            "runs": self.place.runs + len(plan.settled.fire) or None,
             "runs_left": plan.left,
             "zone_data": zone_data,
         }
 
     def _unchanged(self, version: int, *, changed: bool, run: str | None = None) -> Edited:
-        return Edited(self.id, version, changed, rfc3339(self.place.cursor), rfc3339(self.place.due), run=run)
+        cursor, due = self.place.cursor, self.place.due
+        ticks = edits.next_ticks(self.old.when, cursor, self.row.runs_left)
+        return Edited(self.id, version, changed, rfc3339(cursor), rfc3339(due), run=run, next_ticks=ticks)

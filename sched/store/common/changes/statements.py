@@ -3,6 +3,8 @@
 from datetime import datetime
 from typing import Any, NamedTuple
 
+from rota.sched.model.declared_schedules import runs_so_far
+
 
 class StoredJob(NamedTuple):
     """A job whose row is locked until the end of the transaction. JSON columns are decoded.
@@ -32,6 +34,11 @@ class StoredJob(NamedTuple):
     missed: int | None
     paused_reason: str | None = None
     ahead: list[datetime] | None = None
+    runs: int | None = None
+
+    @property
+    def runs_so_far(self) -> int:
+        return runs_so_far(self.schedule, self.runs_left, self.runs)
 
 
 Target = tuple[str, str | None]

@@ -109,7 +109,7 @@ from gone returning 1
 LOCK = f"""
 select zone_data, handler, queue, tenant, args, schedule, {whole_policy("job", job=True)},
   name, version, coalesce(changes, '[]'), created_at,
-  scheduled_for, next_run_at, paused, paused_by, runs_left, missed, paused_reason, ahead, key_order
+  scheduled_for, next_run_at, paused, paused_by, runs_left, missed, paused_reason, ahead, runs, key_order
 from rota.job where id = %(id)s and {may("job")} for update
 """
 
@@ -124,7 +124,7 @@ REDEFINE = """
 update rota.job set queue = %(queue)s, args = %(args)s::jsonb, schedule = %(schedule)s, policy = %(policy)s, version = %(version)s,
   key_order = %(key_order)s, request = case when name is not null then %(request)s end, scheduled_for = %(scheduled_for)s,
   next_run_at = greatest(%(next_run_at)s, case when queue <> %(queue)s then clock_timestamp() end),
-  zone_data = %(zone_data)s, runs_left = %(runs_left)s, held = false, paused = paused and paused_by is not null,
+  zone_data = %(zone_data)s, runs = %(runs)s, runs_left = %(runs_left)s, held = false, paused = paused and paused_by is not null,
   paused_reason = case when paused_by is not null then paused_reason end
 where id = %(id)s
 """

@@ -140,7 +140,7 @@ skipped as (
 ),
 moved as (
   update rota.job j set scheduled_for = x.next, next_run_at = x.next + x.delay * interval '1 us', runs_left = j.runs_left - x.runs,
-    missed = x.missed, zone_data = x.zone_data, held = false
+    runs = coalesce(j.runs, 0) + x.runs, missed = x.missed, zone_data = x.zone_data, held = false
   from unnest(%(move_ids)s::uuid[], %(move_next)s::timestamptz[], %(move_delays)s::bigint[], %(move_runs)s::int[],
     %(move_missed)s::int[], %(move_zone_data)s::text[]) x(id, next, delay, runs, missed, zone_data)
   where {SAME_JOB}

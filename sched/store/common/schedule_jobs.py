@@ -1,0 +1,96 @@
+"""Ends and begins the jobs of a named schedule, for `rota apply` and for upserts.
+
+A name can have several jobs in its life, because a cancel ends a job, and so does another handler or tenant. `max_runs`
+counts the runs of them all. A `Memory` for each name keeps that count, and outlasts jobs and history.
+"""
+
+from typing import Any
+
+from rota.sched.base.durations import rfc3339
+from rota.sched.base.ids import new_job_id
+from rota.sched.model.declared_schedules import Memory, stored_schedule
+from rota.sched.model.edits import Cancel, Update
+from rota.sched.store.common.changes.locked_job import CHANGES, LockedJob
+from rota.sched.store.views import Filter
+from rota.sched.timing.edit import Switch
+from rota.sched.timing.schedule import Schedule
+lazy from rota.sched.model.job import NewJob
+lazy from rota.sched.store.common.changes import StoredJob
+lazy from rota.sched.store.protocol import Store
+lazy from rota.sched.store.transaction import Steps
+
+
+def schedule_of(job: NewJob) -> Schedule:
+    assert isinstance(job.when, Schedule)
+    return job.when
+
+
+def end_locked(store: Store, job_id: str, row: StoredJob, cancel: Cancel) -> Steps[None]:
+    """Ends a locked schedule, and lets its live runs finish. Cancels those of a paused one: no user could resume them."""
+    if row.paused_by is None:
+        yield from store.end_schedule(job_id, cancel.why)
+    else:
+        yield from store.change(job_id, cancel).steps()
+
+
+def retimed(store: Store, job_id: str, row: StoredJob, job: NewJob, by: str) -> Steps[LockedJob]:
+    """Gives a locked job the times of the one that is about to replace it, so that the rule for edits applies.
+
+    Returns the job as it is then. Raises Exhausted if it would have no further tick.
+    """
+    yield from LockedJob.of(store, job_id, row).carry_out(Update(by, when=job.when))
+    changed = yield from store.lock_job(job_id, None)
+    assert changed is not None
+    return LockedJob.of(store, job_id, changed)
+
+
+def continue_at(store: Store, job: NewJob, job_id: str, runs: int, before: LockedJob | None) -> Steps[StoredJob]:
+    """Lets a new job count on from `runs`, and go on at the next tick of the job `before`, if it replaces one."""
+    row, schedule = (yield from store.lock_job(job_id, None)), schedule_of(job)
+    assert row is not None
+    row = row._replace(runs=runs, runs_left=schedule.max_runs and schedule.max_runs - runs)
+    if before is not None:  # schedulers read forward in time, and would miss a due time in the past
+        place = before.place
+        row = row._replace(
+            scheduled_for=place.cursor, next_run_at=max(place.due, row.now), zone_data=before.row.zone_data
+        )
+        switch = Switch(place.local(schedule, place.cursor), place.ran(schedule)).to_json()
+        entry = {"id": new_job_id(), "did": "continued", "by": "Rota", "reason": f"it replaces job {before.id}"}
+        yield from store.note(job_id, {**entry, "at": rfc3339(row.now), "from": {}, "switch": switch}, CHANGES)
+    kept = ("queue", "schedule", "policy", "version", "scheduled_for", "next_run_at", "zone_data", "runs", "runs_left")
+    columns: dict[str, Any] = {name: getattr(row, name) for name in kept}
+    yield from store.redefine(job_id, {**columns, "args": job.args, "request": job.request})
+    yield from store.wake(job_id, at_once=True)
+    return row
+
+
+def memory_of(memory: Memory, job_id: str, row: StoredJob) -> Memory:
+    return memory.of_job(job_id, stored_schedule(row.schedule), row.scheduled_for, row.runs_so_far)
+
+
+def after_end(store: Store, job: NewJob, known: dict[str, Memory], app: str) -> Steps[Memory]:
+    """The memory of a schedule whose job is gone. `known` has the stored memories of its name, by app.
+
+    The job may have been stored or cancelled without a change of the memory, as by an earlier release. The number of
+    runs is then estimated from the job's history, or from `max_runs`.
+    """
+    name, memory = str(job.name), known.get(app)
+    if memory is None:
+        former = (yield from store.former_jobs([name])).get(name)
+        if former is None or any(each.job == former for each in known.values()):
+            return Memory()
+        memory = Memory(former, finally_runs=schedule_of(job).max_runs or 0)
+    if memory.job is None or memory.runs == memory.finally_runs:
+        return memory
+    last = yield from store.rows("history", Filter(job=memory.job, state="cancelled", limit=None))
+    if any(row["claimed_at"] is None for row in last):  # the tick that ends a cancelled job was never claimed
+        runs = min(memory.finally_runs, memory.runs + (yield from _runs_of(store, memory.job)))
+        return memory._replace(runs=runs, finally_runs=runs, was_cancelled=True)
+    return memory._replace(runs=memory.finally_runs)
+
+
+def _runs_of(store: Store, job_id: str) -> Steps[int]:
+    """The number of runs of a job that the store still has."""
+    which = Filter(job=job_id, limit=None)
+    runs = [*(yield from store.rows("run", which)), *(yield from store.rows("dead", which))]
+    return len(runs) + sum(row["claimed_at"] is not None for row in (yield from store.rows("history", which)))

@@ -1,0 +1,1 @@
+alter table rota.job add column runs integer;
