@@ -26,7 +26,7 @@ class Applied(NamedTuple):
 
     what: `added`, `changed` or `removed`. `ended` if the declared schedule has no further tick.
     before, after: the fields that differ, with their old and new values.
-    next_ticks: the next three ticks of a schedule that was added or changed.
+    next_ticks: the next three ticks of a schedule that was changed.
     """
 
     name: str

@@ -51,7 +51,9 @@ def backfill(world: World, dice: Dice) -> None:
     world.say(f"backfill {job} from {start} for {span}")
     before, known = client.get(job.id).job if not job.most else None, start > world.now - HISTORY
     try:
-        planned, done, again = [client.backfill(job.id, start, start + span, dry_run=n == 0) for n in range(3)]
+        planned, done, again = [
+            client.backfill(job.id, start, start + span, still_wanted=True, dry_run=n == 0) for n in range(3)
+        ]
     except (NotFound, Refused) as error:
         world.say("  refused")
         expect(job.most if isinstance(error, NotFound) else not known, f"{job} cannot be backfilled: {error}")

@@ -52,7 +52,7 @@ def apply_schedules(store: Store, app: str, jobs: Sequence[NewJob], by: str, *, 
         step = yield from work.declare(job, row and (yield from whole(store, "schedule", row)))
         done += [step] if step else []
     yield from work.finish()
-    done = [step._replace(next_ticks=work.ticks.get(step.name, ())) for step in done]
+    done = [step._replace(next_ticks=work.ticks[step.name]) if step.what == "changed" else step for step in done]
     for name, row in sorted(named.items()):
         if prune and owner(row["policy"]) == app and (stored := (yield from store.lock_job(row["id"], None))):
             yield from note_declared(store, row["id"], stored, cancelled=True)
@@ -70,7 +70,7 @@ class _Apply:
     new: the jobs to store.
     before: by name, the old job of each schedule that gets another handler or tenant. The new job continues at the
     old job's next tick.
-    ticks: by name, the next ticks of each schedule that is added or changed.
+    ticks: by name, the next ticks of each schedule that is changed.
     """
 
     store: Store
@@ -172,7 +172,6 @@ class _Apply:
             return False
         self.new.append((job, memory))
         self._learn(job, memory.of_job(job.id, schedule, first, memory.runs))
-        self.ticks[str(job.name)] = next_ticks(schedule, first, schedule.max_runs)
         return True
 
     def finish(self) -> Steps[None]:

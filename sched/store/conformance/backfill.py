@@ -119,7 +119,9 @@ def test_the_rest_of_a_skipped_series_stays_known_after_a_part_was_backfilled(ou
     assert [Skip.of(row["reason"]).last for row in series] == [fourth]
 
 
-def test_a_backfill_leaves_dead_ticks_to_a_redrive_and_runs_cancelled_and_discarded_ones(outage: _Outage) -> None:
+def test_a_backfill_leaves_dead_ticks_to_a_redrive_and_runs_ruled_out_ones_only_if_still_wanted(
+    outage: _Outage,
+) -> None:
     outage.happen()
     outage.backfill()
     outage.house.cancel(outage.job.id, outage.ticks[0])
@@ -128,7 +130,9 @@ def test_a_backfill_leaves_dead_ticks_to_a_redrive_and_runs_cancelled_and_discar
     outage.end(dead, "dead")
     outage.end(discarded, "dead")
     outage.house.run(outage.store.discard(DeadFilter([discarded.key]), "discarded by me"))
-    again = outage.backfill()
+    plain = outage.backfill()
+    assert (plain.runs, plain.left["cancelled"], plain.left["discarded"]) == ([], 1, 1)
+    again = outage.backfill(still_wanted=True)
     assert [gap[:2] for gap in again.gaps] == [(outage.ticks[0], "cancelled"), (outage.ticks[2], "discarded")]
     assert again.left == {"succeeded": 1, "dead": 1, "alive": 1}
     assert outage.house.begin(outage.worker, *old) == [], "an old message begins no new run"

@@ -43,7 +43,7 @@ def test_the_same_upsert_again_changes_nothing(house: House) -> None:
 def test_an_upsert_does_not_restart_a_schedule_that_has_used_up_max_runs(house: House) -> None:
     scheduler, first = house.join("scheduler"), _upsert(house, _digest(every("1h", max_runs=1)))
     house.bed.pass_time(3601)
-    assert len(house.fire(scheduler).dispatches) == 1
+    assert len(house.claim(scheduler)) == 1
     assert _upsert(house, _digest(every("1h", max_runs=1))) == JobRef(first.id, duplicate=True)
     with pytest.raises(Conflict, match=r"has ended.*raise max_runs above its 1 runs"):
         _upsert(house, _digest(every("1h", max_runs=1), n=2))
@@ -54,7 +54,7 @@ def test_an_upsert_does_not_restart_a_schedule_that_has_used_up_max_runs(house: 
 def test_a_max_runs_that_is_added_later_counts_the_runs_so_far(house: House) -> None:
     scheduler, first = house.join("scheduler"), _upsert(house, _digest())
     house.bed.pass_time(3601)
-    assert len(house.fire(scheduler).dispatches) == 1
+    assert len(house.claim(scheduler)) == 1
     _upsert(house, _digest(every("1h", max_runs=12)))
     assert house.future(first.id)["runs_left"] == 11
     _upsert(house, _digest(handler="other"))

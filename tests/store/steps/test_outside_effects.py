@@ -369,10 +369,12 @@ def test_a_backfill_leaves_out_a_tick_that_was_discarded_after_an_undoing_outsid
     assert len(shop.client.backfill(job, *ticks, unknown=True).runs) == 1
     settle(shop)
     shop.client.discard(job)
-    done = shop.client.backfill(job, *ticks)
+    done = shop.client.backfill(job, *ticks, still_wanted=True)
     assert (done.runs, done.left, shop.calls) == ([], {"acted_outside": 1}, [9])
     monkeypatch.setattr(common, "client", lambda _: nullcontext(shop.client))
-    said = CliRunner().invoke(cli, ["backfill", job.id, "--from", ticks[0].isoformat(), "--to", ticks[1].isoformat()])
+    said = CliRunner().invoke(
+        cli, ["backfill", job.id, "--from", ticks[0].isoformat(), "--to", ticks[1].isoformat(), "--still-wanted"]
+    )
     assert "1 acted outside the steps" in said.output
 
 
@@ -812,7 +814,7 @@ def test_a_run_whose_last_attempt_was_cut_off_after_its_refund_does_not_ship_eit
     shop.house.run(shop.place.store.settle([attempt.end("dead", "its process has timed out")]))
     if way == "backfill":
         shop.client.discard(job)
-        assert len(shop.client.backfill(job, *ticks).runs) == 1
+        assert len(shop.client.backfill(job, *ticks, still_wanted=True).runs) == 1
     else:
         assert len(shop.client.redrive(job)) == 1
     assert_refunds_only(shop, job)

@@ -451,7 +451,7 @@ def test_a_backfill_of_a_cancelled_tick_waits_anew_and_repeats_no_write(shop):
     view = shop.client.get(job)
     tick = view.runs[0]["scheduled_for"]
     shop.client.cancel(f"{job.id}@{tick}")
-    assert len(shop.client.backfill(job, tick, tick).runs) == 1
+    assert len(shop.client.backfill(job, tick, tick, still_wanted=True).runs) == 1
     assert [*shop.run(), *shop.run()] == ["sleep"]
     assert shop.client.get(job).steps[-1]["until"] > view.steps[-1]["until"]
     assert (shop.run(3 * DAY + 1), shop.calls) == (["succeeded"], [1])
@@ -728,7 +728,7 @@ def test_a_backfilled_run_with_a_stored_error_is_marked_for_newer_workers(shop):
     assert shop.run(30 * DAY) == ["sleep"]
     tick = shop.client.get(job).runs[0]["scheduled_for"]
     shop.client.cancel(f"{job.id}@{tick}")
-    shop.client.backfill(job, tick, tick)
+    shop.client.backfill(job, tick, tick, still_wanted=True)
     assert shop.client.get(job).runs[0]["policy"] == {"outcomes": True}
 
 

@@ -51,7 +51,7 @@ async def test_nothing_repeats_a_run_that_a_worker_of_0_6_has_failed_after_its_c
         (why,) = client.redrive(ctx.idempotency_key).left.values()
         assert "has committed" in why
         assert len(client.discard(ctx.idempotency_key)) == 1
-        assert client.backfill("hourly", ctx.scheduled_for, ctx.scheduled_for).runs == []
+        assert client.backfill("hourly", ctx.scheduled_for, ctx.scheduled_for, still_wanted=True).runs == []
 
 
 def test_the_sandbox_reports_a_block_in_a_loop(caplog):
@@ -84,7 +84,7 @@ async def test_a_backfill_continues_after_the_committed_portions_of_its_tick(wor
     await place.store.keep_house(link, 1e6, no_queues)
     await link.close()
     with closing(Client(place.store)) as client:
-        client.backfill("hourly", ctx.scheduled_for, ctx.scheduled_for)
+        client.backfill("hourly", ctx.scheduled_for, ctx.scheduled_for, still_wanted=True)
     house.bed.pass_time(1)
     assert begin_next(worker).last_checkpoint == 2
 

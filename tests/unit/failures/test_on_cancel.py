@@ -226,7 +226,7 @@ def test_a_backfill_does_not_go_on_after_steps_that_a_clean_up_has_undone(app, t
         start = sandbox.now
         sandbox.client.submit(report.call(), every("1h"), name="hourly")
         _, second = (run for run in sandbox.advance("150m") if run.handler == "report")
-        done = sandbox.client.backfill("hourly", start, sandbox.now)
+        done = sandbox.client.backfill("hourly", start, sandbox.now, still_wanted=True)
     assert (done.left, [run.scheduled_for[:19] for run in done.runs]) == (
         {"cleaned_up": 1},
         [second.scheduled_for.isoformat()[:19]],
