@@ -25,6 +25,7 @@ of services.
 """
 
 import asyncio
+import json
 import logging
 import math
 import time
@@ -46,6 +47,7 @@ from rota.sched.member.stats import Stats, average
 from rota.sched.model.attempts import Begins, Begun, End, Standing, entry
 from rota.sched.model.limits.held import AHEAD_SECONDS
 from rota.sched.model.limits.pace import MOMENT
+from rota.sched.model.run import UNKNOWN_SECONDS
 from rota.sched.model.states import is_idle, of_later_release
 from rota.workers.attempts.attempt import NOT_REPEATED, Attempt, Bundle, DeliveredRun
 from rota.workers.attempts.handover import NOTHING
@@ -77,6 +79,8 @@ LOCKED_SECONDS = 0.2
 
 The worker sends it sooner if another run ends meanwhile.
 """
+REPORTED_SECONDS = 2 * UNKNOWN_SECONDS
+"""How long a worker reports a run that it cannot execute. The run's message returns sooner, and renews the report."""
 
 
 @dataclass(eq=False)
@@ -139,10 +143,9 @@ class Pipeline:
         `compare` makes the store release such a run if it was assigned to this worker, which is not executing it.
         """
         self._unknown: dict[str, float] = {}
-        """Handlers that runs have named and this worker lacks, each with the time until which the worker reports it.
-
-        The messages of such runs return at least every minute, which renews the entry.
-        """
+        """Handlers that runs have named and this worker lacks, each with the time until which the worker reports it."""
+        self._unreadable = "", -math.inf
+        """Why this worker last deferred a run whose data it cannot read, and the time until which it reports that."""
         self._outbox: list[tuple[Attempt, End]] = []
         self._filled = asyncio.Event()
         self._ahead: asyncio.TimerHandle | None = None
@@ -339,6 +342,8 @@ class Pipeline:
     def _pass_on(self, attempt: Attempt, end: End, error: BaseException | None) -> None:
         failure_log.log_attempt(attempt, end := attempt.logged(end))
         attempt.result = None
+        if end.kind == "snooze" and (note := json.loads(end.error or "{}")).get("type") == "UnknownArgument":
+            self._unreadable = f"handler {attempt.run.handler}: {note['message']}", time.monotonic() + REPORTED_SECONDS
         if has_failed(end, error) and attempt.ownership != "dropped":
             self.stats.trends.failed(attempt.run.handler, dead=end.dies)
         if end.dies and attempt.ownership != "dropped":
@@ -501,7 +506,7 @@ class Pipeline:
         missing = {name for name in idle if name not in self.handlers}
         for name in missing - self.unknown:
             log.error("no handler %r in this app: its runs wait for a worker that has it", name)
-        self._unknown |= dict.fromkeys(missing, time.monotonic() + 120.0)
+        self._unknown |= dict.fromkeys(missing, time.monotonic() + REPORTED_SECONDS)
 
     # The pipeline's state, and the methods that the worker calls periodically or at the end of a membership.
 
@@ -525,6 +530,12 @@ class Pipeline:
         """The handlers of recent messages that this worker does not have. The heartbeat thread reads this as well."""
         now = time.monotonic()
         return {name for name, until in list(self._unknown.items()) if until > now}
+
+    @property
+    def unreadable(self) -> dict[str, str]:
+        """The problem for the status, with its cause, if this worker has recently been unable to read a run's data."""
+        why, until = self._unreadable
+        return {"unknown_argument": why} if until > time.monotonic() else {}
 
     @property
     def lost(self) -> list[Begun]:

@@ -13,7 +13,7 @@ import asyncio
 import gc
 import logging
 import sys
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack
 from functools import partial
 from typing import Any
@@ -45,6 +45,7 @@ from rota.sched.member.lifecycle import (
 from rota.sched.member.same_server import SameServer
 from rota.sched.member.stats import Stats
 from rota.sched.model.limits import EnforceLimits
+from rota.sched.model.states import DRAINING
 from rota.sched.store import open_store
 from rota.sched.store.member_links import MemberLinks
 from rota.sched.store.values import OtherBroker
@@ -64,6 +65,7 @@ from rota.workers.running.isolated import Isolated
 from rota.workers.runtime import event_loop, run_threads
 from rota.workers.runtime.forks import separate_forks
 from rota.workers.runtime.left_work import watch_pools
+from rota.workers.served_queues import queue_weights, served_queues
 from rota.workers.undo_losses import undo_losses
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.member.settings import Settings
@@ -136,39 +138,6 @@ def refuse_green_threads() -> None:
             f"the app has applied the monkey patches of {'gevent' if gevent else 'eventlet'}, but a worker needs real threads: "
             "patch only in the module that your web server starts, which the worker's modules must not import"
         )
-
-
-def served_queues(app: App, chosen: Collection[str]) -> list[str]:
-    """Returns the queues that a worker serves: the chosen queues, or else those of the app.
-
-    Logs a warning for each chosen queue that no handler declares.
-    """
-    declared = queues_of(app)
-    for queue in sorted(set(chosen) - declared):
-        log.warning(
-            "no handler of app %s declares queue %s (they declare %s): only jobs that name this queue arrive there",
-            app.name,
-            queue,
-            ", ".join(sorted(declared)),
-        )
-    return sorted(set(chosen) or declared)
-
-
-def queue_weights(app: App, settings: Settings) -> dict[str, int]:
-    """Returns the weight of each served queue: from the settings, else from the app, else 1.
-
-    The result is empty if the worker serves only one queue, or no queue was given a weight.
-
-    Raises UsageError if the app has a weight for a queue that neither its handlers nor the settings name.
-    """
-    chosen, declared = parse_queues(settings.queues), queues_of(app)
-    for queue in sorted(app.weights.keys() - declared - chosen.keys()):
-        raise UsageError(
-            f"app {app.name} has a weight for queue {queue!r}, which this worker does not serve and no handler declares "
-            f"(they declare {', '.join(sorted(declared))}): correct the name, or move the weight to --queue {queue}:{app.weights[queue]}"
-        )
-    given = {queue: chosen.get(queue) or app.weights.get(queue) for queue in sorted(chosen or declared)}
-    return {queue: weight or 1 for queue, weight in given.items()} if len(given) > 1 and any(given.values()) else {}
 
 
 class Worker:
@@ -377,6 +346,8 @@ class Worker:
                 broker_care.keep_declared(self._consumer, settings, self._declare_queues, pipeline.messages.failed),
             )
             if stop.is_set():
+                self._stats.set(DRAINING, [name for name, each in pipeline.handlers.items() if not each.repeatable])
+                heart.hurry()  # SIGKILL may follow within seconds
                 await self._drain(pipeline, stop)
                 report, ends = self._report(trust, pipeline, final=True), pipeline.last_ends()
                 if outlived := bool(ends) or any(map(pipeline.executor.works, pipeline.running.values())):
@@ -531,7 +502,7 @@ class Worker:
         """Returns the metrics for the member's row. The heartbeat thread calls this as well."""
         coroutines = pipeline.executor.stuck_coroutines
         self._stats.report(
-            broker_care.problems(self._consumer, self._publisher),
+            {**broker_care.problems(self._consumer, self._publisher), **pipeline.unreadable},
             lease=not trust.valid,
             unknown_handler=pipeline.unknown,
             stuck_threads=len(pipeline.executor.stuck) > coroutines

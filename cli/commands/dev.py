@@ -44,7 +44,8 @@ lazy from rota.sched.apps.app import App
 lazy from rota.sched.apps.load_app import load_app
 lazy from rota.sched.store.protocol import Store
 lazy from rota.workers.runtime import event_loop
-lazy from rota.workers.service import Worker, queue_weights
+lazy from rota.workers.served_queues import queue_weights
+lazy from rota.workers.service import Worker
 
 AGAIN = "ROTA_DEV_AGAIN"
 """This variable is set for a process that restarts after a change of the code."""

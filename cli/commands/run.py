@@ -33,7 +33,8 @@ lazy from rota.sched.member.settings import Settings
 lazy from rota.sched.scheduler.service import Scheduler, tune_collections
 lazy from rota.workers.hosted.host import Start
 lazy from rota.workers.processes.worker_processes import WorkerProcesses
-lazy from rota.workers.service import Worker, queue_weights, refuse_green_threads, run_worker
+lazy from rota.workers.served_queues import queue_weights
+lazy from rota.workers.service import Worker, refuse_green_threads, run_worker
 
 
 @command(

@@ -25,7 +25,8 @@ lazy from rota.sched.scheduler.service import run_scheduler
 lazy from rota.sched.store.protocol import Store
 lazy from rota.workers.hosted.host import Start
 lazy from rota.workers.processes.worker_processes import ParentLink, run_children
-lazy from rota.workers.service import queue_weights, refuse_green_threads, run_worker
+lazy from rota.workers.served_queues import queue_weights
+lazy from rota.workers.service import refuse_green_threads, run_worker
 
 MEMBER = {
     **STORE,

@@ -60,6 +60,7 @@ from rota.workers.running.context import RunContext
 from rota.workers.running.shared_calls import SharedCall, kind_of
 from rota.workers.runtime import event_loop
 from rota.workers.runtime.forks import running_loop
+from rota.workers.served_queues import queue_weights
 from rota.workers.simulated import Backlog, SimulatedWorker, Trusted
 lazy import sqlalchemy as sa
 lazy from rota.sched.base.ids import RunKey
@@ -187,6 +188,8 @@ class Sandbox:
             raise UsageError(f"app is {quoted(app)}: give a rota.App, or a list of them")
         check_flags(limits=limits, eager=eager)
         app = together(each.load() for each in apps)
+        settings = Settings.from_env({name: os.environ.get(name, "") for name in ("ROTA_ATTEMPT_LOG", "ROTA_QUEUES")})
+        queue_weights(app, settings)  # raises what a worker would raise
         self.app: App = app
         self._limits = limits
         self.now = datetime.now(UTC) if start is None else utc(start, "start")
@@ -215,7 +218,7 @@ class Sandbox:
         clients = default.Clients.of(self.client)
         self.async_client = clients.awaited
         """The asyncio version of `client`. It works in every event loop."""
-        log_capture.keep(Settings.from_env({}, attempt_log=os.environ.get("ROTA_ATTEMPT_LOG") or None).attempt_log)
+        log_capture.keep(settings.attempt_log)
         self._pools = Pools(self._store, 1)
         self._loop = event_loop.take()
         self._duties = SimulatedScheduler(self._own_client)

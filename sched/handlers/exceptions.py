@@ -115,4 +115,4 @@ class RetryAfter(_Delay):
                 f"limit is {quoted(limit)}: give True or False, or 'key' to pause only this run's limit key"
             )
         self.limit = limit
-        super().__init__(f"failed, next attempt in {duration_text(self.seconds)}")
+        super().__init__(f"asked to wait {duration_text(self.seconds)}")

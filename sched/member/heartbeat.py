@@ -23,6 +23,7 @@ from rota.sched.base.durations import duration_text, offset_text, rough_text
 from rota.sched.base.errors import RotaError
 from rota.sched.base.version import __version__
 from rota.sched.member.lifecycle import end_at_once
+from rota.sched.model.states import DRAINING
 from rota.sched.store.values import NewMember, OtherBroker
 from rota.sched.timing.zones import zone_source
 lazy from rota.sched.member.stats import Stats
@@ -160,7 +161,8 @@ class Heartbeat(threading.Thread):
         self._figures = figures
         self._loop = asyncio.get_running_loop()
         self.lost = asyncio.Event()
-        self._ending = threading.Event()
+        self._ending = False
+        self._woken = threading.Event()
         self._link = store.link("heartbeat")
         self._store_clock, self._host_clock = Watch(), Watch()
         self._bare = False
@@ -184,7 +186,7 @@ class Heartbeat(threading.Thread):
 
     def run(self) -> None:
         pause = self._beat / 10  # send the first heartbeat early: schedulers read a worker's queue weights from it
-        while not self._ending.wait(pause):
+        while self._rest(pause):
             try:
                 self._ping_loop(pause)
                 if not self.beat():
@@ -204,6 +206,16 @@ class Heartbeat(threading.Thread):
         self._stats.set("degraded", ["lease", *self._stats.stalls.current()])
         self._link.close()
 
+    def _rest(self, seconds: float) -> bool:
+        """Waits until the next heartbeat is due. Returns False if the thread has to end."""
+        if not self._ending and self._woken.wait(seconds):
+            self._woken.clear()
+        return not self._ending
+
+    def hurry(self) -> None:
+        """Sends the next heartbeat at once."""
+        self._woken.set()
+
     def beat(self) -> bool:
         """Sends one heartbeat. Returns False if the member is dead."""
         figures, watermark = self._figures()
@@ -211,7 +223,7 @@ class Heartbeat(threading.Thread):
         if self._silent >= STUCK_SECONDS:
             figures = {**figures, "degraded": [*figures.get("degraded", ()), "stuck_loop"]}
         if self._bare:
-            figures, self._bare = {}, False
+            figures, self._bare = {DRAINING: figures[DRAINING]} if DRAINING in figures else {}, False
         sent, self._in_time = now(), self._in_time or self._trust.valid
         at = self._link.run(self._store.beat(self._member, figures, watermark))
         if at is None:
@@ -278,7 +290,8 @@ class Heartbeat(threading.Thread):
 
     def stop(self) -> None:
         """Ends the thread. Waits for a heartbeat that is under way."""
-        self._ending.set()
+        self._ending = True
+        self._woken.set()
         self.join(timeout=45)
 
 

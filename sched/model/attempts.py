@@ -44,6 +44,7 @@ class Begun(NamedTuple):
     cut_off: the previous attempt has lost its worker, or that worker has stopped it.
     has_steps: an earlier attempt has stored a step or a wait.
     has_stream: an earlier attempt has emitted a value.
+    together: the run's latest failure is marked with TOGETHER.
     """
 
     key: RunKey
@@ -70,6 +71,7 @@ class Begun(NamedTuple):
     redrives: int = 0
     has_steps: bool = False
     has_stream: bool = False
+    together: bool = False
 
 
 class Standing(NamedTuple):
@@ -120,6 +122,8 @@ AFTER_COMMIT = "after_commit"
 """The key that marks an error which a handler has raised after a worker of 0.6 had committed its writes."""
 ACTED_OUTSIDE = "acted_outside"
 """The key that marks the error of an attempt which has steps, and has had an effect outside them."""
+TOGETHER = "together"
+"""The key that marks a `RetryAfter` from a shared call. No item is at fault, so the next attempt may share a call again."""
 
 EndKind = Literal[
     "succeeded",

@@ -22,6 +22,7 @@ from rota.sched.model.attempts import (
     AFTER_COMMIT,
     CUT_OFF,
     KEPT,
+    TOGETHER,
     Begun,
     Death,
     Dispatch,
@@ -35,7 +36,7 @@ from rota.sched.model.job import INHERITED
 from rota.sched.model.limits.gates import JOB, only_alone
 from rota.sched.model.lost_messages import is_passed, queued_at
 from rota.sched.model.policy import from_columns
-from rota.sched.model.states import STATES, Outcome, State, is_idle, is_pending, lose
+from rota.sched.model.states import DRAINING, STATES, Outcome, State, is_idle, is_pending, lose
 from rota.sched.model.waits import waits_for
 lazy from rota.sched.model.limits import StoredLimit
 lazy from rota.sched.model.steps import Step
@@ -53,7 +54,23 @@ LOST_MESSAGES = {
     "given up": "the broker has lost or rejected its message",
 }
 """Why a run that waits for a worker is published again."""
+KILLED_IN_DRAIN = "was killed during its shutdown"
 _LIVE: dict[str, State] = {state: state for state in STATES}
+
+
+class Member(NamedTuple):
+    """A scheduler or worker, as a sweep sees it.
+
+    watermark: the dispatch number up to which the broker has confirmed a scheduler's messages.
+    figures: its last report. Only that of a member that has ended is needed.
+    """
+
+    live: bool = False
+    watermark: int = -1
+    figures: Mapping[str, Any] = {}
+
+    def has_drained(self, handler: str) -> bool:
+        return handler not in self.figures.get(DRAINING, [handler])
 
 
 class Run(NamedTuple):
@@ -218,6 +235,7 @@ class Run(NamedTuple):
 
     def to_begun(self) -> Begun:
         errors = json.loads(self.errors or "[]")
+        failures = [error for error in errors if "interruption" not in error]
         return Begun(
             self.key,
             self.fence or 0,
@@ -226,7 +244,7 @@ class Run(NamedTuple):
             self.tenant,
             self.attempt,
             self.losses,
-            KEPT if len(errors) >= KEPT else sum("interruption" not in error for error in errors),
+            KEPT if len(errors) >= KEPT else len(failures),
             seconds_between(self.due_at, str(self.claimed_at)),
             seconds_between(str(self.claimed_at), str(self.begun_at)),
             from_columns(self),
@@ -240,6 +258,7 @@ class Run(NamedTuple):
             order_key=self.order_key,
             redrives=len(json.loads(self.lineage or "[]")),
             cut_off=bool(errors) and isinstance(errors[-1], dict) and errors[-1].get("type") in CUT_OFF,
+            together=bool(failures) and TOGETHER in failures[-1],
         )
 
     def standing(self, now: str, lease_ends: str | None = None) -> Standing:
@@ -321,14 +340,15 @@ class Run(NamedTuple):
 
     # Recovery.
 
-    def lost(self, now: str) -> tuple[Literal["lose", "cancel", "poison"], Run]:
+    def lost(self, now: str, *, drained: bool = False) -> tuple[Literal["lose", "cancel", "poison"], Run]:
         """Applies the loss of the run's worker. Returns the event (see `states.lose`) and the new run."""
-        event = lose(self.losses, cancel_requested=self.cancel_requested)
+        event = lose(self.losses, cancel_requested=self.cancel_requested, drained=drained)
         if event == "cancel":
             why = f"{self.cancel_reason or 'cancelled'} (its worker was lost meanwhile)"
             return event, self.ended("cancelled", why, now)
-        errors = with_error(self.errors, entry(self.attempt, "WorkerLost", f"worker {self.owner} was lost"), now)
-        run = self._replace(attempt=self.attempt - 1, losses=self.losses + 1, errors=errors)
+        kind, how = ("WorkerStopped", KILLED_IN_DRAIN) if drained else ("WorkerLost", "was lost")
+        errors = with_error(self.errors, entry(self.attempt, kind, f"worker {self.owner} {how}"), now)
+        run = self._replace(attempt=self.attempt - 1, losses=self.losses + (not drained), errors=errors)
         if event == "poison":
             return event, run.ended("dead", f"poison: {run.losses} workers were lost while they ran it", now)
         return event, run._replace(state="waiting", owner=None, fence=None, ready_at=now, dispatch=self._kept_dispatch)
@@ -344,18 +364,18 @@ class Run(NamedTuple):
     def recovered(
         self,
         now: str,
-        members: Mapping[int, tuple[bool, int]],
+        members: Mapping[int, Member],
         empty: Collection[str],
         newest: Mapping[str, str],
         after: float,
     ) -> tuple[str, Run] | None:
         """Recovers a run that has lost its worker or its message, or is too late to begin.
 
-        Returns the name of the event and the new run, or None if the run needs no recovery. `members` is like
-        `schedulers` in `trouble`, but includes the workers. `trouble` also describes the other arguments.
+        Returns the name of the event and the new run, or None if the run needs no recovery. `trouble` describes the arguments.
         """
         if self.state == "running":
-            return None if members.get(self.owner or 0, (False, 0))[0] else self.lost(now)
+            worker = members.get(self.owner or 0, Member())
+            return None if worker.live else self.lost(now, drained=worker.has_drained(self.handler))
         trouble = self.trouble(now, members, empty, newest, after)
         if trouble is None:
             return None
@@ -366,7 +386,7 @@ class Run(NamedTuple):
     def trouble(
         self,
         now: str,
-        schedulers: Mapping[int, tuple[bool, int]],
+        members: Mapping[int, Member],
         empty: Collection[str],
         newest: Mapping[str, str],
         after: float,
@@ -376,7 +396,7 @@ class Run(NamedTuple):
         The result is `expire` if it is too late to begin the run, `adopt` if its scheduler was lost before the broker
         confirmed the message, and `missing` if the message is overdue and seems lost.
 
-        schedulers: whether each scheduler is live, and up to which dispatch number the broker has confirmed its messages.
+        members: the schedulers and workers, by id.
         empty: the queues in which the broker has no message.
         newest: the latest `reached` of the running runs of each queue.
         after: the longest time, in seconds, that a message normally takes until its run begins. It doubles each time
@@ -386,7 +406,7 @@ class Run(NamedTuple):
             return "expire"
         if not self.idle or self.ready_at is not None:
             return None
-        live, confirmed = schedulers.get(self.scheduler or 0, (False, -1))
+        live, confirmed, _ = members.get(self.scheduler or 0, Member())
         if live and self.dispatch > confirmed:
             return None  # the scheduler may still be publishing it
         if self.state == "waiting" and self.dispatch > confirmed:

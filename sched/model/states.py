@@ -27,6 +27,11 @@ LOSSES_LIMIT = 3
 """A run that has lost this many workers is declared dead, because it probably crashes them."""
 SUSPECT_LOSSES = LOSSES_LIMIT - 1
 """A run that has lost this many workers is a suspect. Workers keep it apart from other runs."""
+DRAINING = "draining"
+"""The figure with which a worker reports that it has begun to drain. If it is then killed, its runs count no loss.
+
+The value lists the exceptions: the handlers that must not start twice. The loss is what keeps their runs from doing so.
+"""
 
 
 TRANSITIONS: dict[str, tuple[tuple[str, ...], str]] = {
@@ -148,16 +153,20 @@ def states_that(belongs: Callable[[State], bool]) -> tuple[State, ...]:
     return tuple(filter(belongs, STATES))
 
 
-def lose(losses: int, *, cancel_requested: bool) -> Literal["lose", "cancel", "poison"]:
+def lose(losses: int, *, cancel_requested: bool, drained: bool = False) -> Literal["lose", "cancel", "poison"]:
     """Returns the event for a running run whose worker is gone. `losses` is the number of workers that it lost before.
+
+    drained: the worker had begun to drain, so it has not crashed, and its end does not count (`DRAINING`).
 
     >>> lose(0, cancel_requested=False)
     'lose'
     >>> lose(2, cancel_requested=False)
     'poison'
+    >>> lose(2, cancel_requested=False, drained=True)
+    'lose'
     >>> lose(2, cancel_requested=True)
     'cancel'
     """
     if cancel_requested:
         return "cancel"
-    return "poison" if losses + 1 >= LOSSES_LIMIT else "lose"
+    return "poison" if losses + 1 >= LOSSES_LIMIT and not drained else "lose"

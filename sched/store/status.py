@@ -69,6 +69,10 @@ DEGRADED = {
         "a worker received runs of a handler that its app does not have",
         "deploy a worker that has the handler before the runs are marked dead",
     ),
+    "unknown_argument": (
+        "a worker received runs whose arguments or steps it cannot read",
+        "deploy a worker with the code and the ROTA_SECRET_KEYS that they need, before the runs are marked dead",
+    ),
     "handler_clash": (
         "apps that serve the same queue have handlers of the same name, so one may run the other's jobs",
         "run `rota doctor` to see which, and rename one of the handlers or separate the queues",

@@ -1475,7 +1475,7 @@ MUTATIONS = (
     Mutation(
         "shared-limit-ignores-weights",
         0,
-        (Edit("sched/model/limits/admission.py", "= weights or {}, chance", "= {}, chance"),),
+        (Edit("sched/model/limits/admission.py", "weights.get(each, 1) for", "1 for"),),
         (
             "tests/store/limits/test_rules_on_every_start.py::test_under_a_shared_limit_queues_get_their_turns_by_weight",
         ),

@@ -1,6 +1,6 @@
 """Runs worker processes under one parent. Each has its own id and lease in the store, and none outlives the parent.
 
-The parent serves the metrics and the health of all of them. It restarts a process that has ended, and *recycles* one
+The parent serves the metrics and the health of all of them. It restarts a process that has ended or hangs at its start, and *recycles* one
 that has reached `--max-runs` or `--max-memory`. The outgoing process keeps working until its successor consumes the
 queues. Then it *retires*: it takes no more runs, and has unlimited time to finish its current ones.
 """
@@ -34,6 +34,10 @@ MOST_RETIRED = 3
 """The most retired processes for each of `--processes`. At this limit, recycling waits until one has ended."""
 REPORT_SECONDS = 0.2
 """The time between two reports of a worker process."""
+FIRST_START_SECONDS = 600.0
+"""The time that a process has for its start while none has started yet. An app may load a large model."""
+START_SECONDS = 60.0
+"""A later process has this long, or three times as long as the latest start took, if that is more."""
 _TEND_SECONDS = 0.1
 
 
@@ -133,11 +137,43 @@ class _Process:
     def terminate(self) -> None:
         self._process.terminate()
 
-    def kill(self) -> None:
-        """Kills the process if it still lives, and waits for its end."""
+    def kill(self, *, wait: bool = True) -> None:
+        """Kills the process if it still lives."""
         self._process.kill()
-        self._process.join()
-        self.poll()
+        if wait:
+            self._process.join()
+            self.poll()
+
+
+class _Starts:
+    """Kills processes that hang before they have joined. Each kill doubles the limit, so a start that is only slow succeeds in the end."""
+
+    def __init__(self) -> None:
+        self._limit = FIRST_START_SECONDS
+        self._deadlines: dict[_Process, float] = {}
+
+    def watch(self, process: _Process) -> _Process:
+        self._deadlines[process] = process.began + self._limit
+        return process
+
+    def tend(self) -> None:
+        now = time.monotonic()
+        for process, deadline in [*self._deadlines.items()]:
+            age = now - process.began
+            if process.state.started:
+                self._limit = max(START_SECONDS, 3 * age)
+            elif process.exitcode is None:
+                if now < deadline:
+                    continue
+                log.error(
+                    "killing worker process %s, which has not started within %s: it waits for the import of the app, "
+                    "an around_worker hook, the store or the broker",
+                    process.pid,
+                    rough_text(age),
+                )
+                self._limit = max(self._limit, 2 * age)
+                process.kill(wait=False)
+            del self._deadlines[process]
 
 
 class _Place:
@@ -277,7 +313,8 @@ class WorkerProcesses:
         settings, places = self._settings, self._places
         refusals, refuse = mp.Pipe(duplex=False)  # an exit code would not do: a handler can exit with any
         spawn = partial(_Process, settings, self._child, refuse, self.metrics, Locks.for_children())
-        places.extend(_Place(spawn, settings.lease) for _ in range(settings.processes))
+        starts = _Starts()
+        places.extend(_Place(lambda: starts.watch(spawn()), settings.lease) for _ in range(settings.processes))
         first = {place.process.pid for place in places}
         while not (self._refusal or stopping()):
             if refusals.poll(_TEND_SECONDS):
@@ -286,6 +323,7 @@ class WorkerProcesses:
             elif not stopping():
                 for place in places:
                     place.tend()
+                starts.tend()
         children = [each for place in places for each in place.living()]
         _drain(children, settings.drain_timeout + EXIT_SECONDS + 0.5)  # by then, each has closed its connections
         # Two kinds of exit are no failure. SIGTERM kills a worker only before it has joined or after it has left, when

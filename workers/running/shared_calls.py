@@ -15,8 +15,11 @@ from types import TracebackType
 from typing import Any
 
 from rota.sched.handlers.context import CURRENT
+from rota.sched.handlers.exceptions import RetryAfter
 from rota.sched.member.lifecycle import set_within
+from rota.sched.model.attempts import TOGETHER
 from rota.sched.model.inheritance import INHERITANCE
+from rota.workers.attempts.judge_attempt import DETAILS, verdict_in
 from rota.workers.runtime import lazy_results
 from rota.workers.runtime.left_work import count
 from rota.workers.runtime.run_queue import QUEUE
@@ -31,9 +34,10 @@ def kind_of(attempt: Attempt) -> Hashable:
     """A value that is equal for the attempts which may share a call.
 
     An attempt after a failure is alone, so that one bad item cannot keep failing the others. So is one that cannot start.
+    A `RetryAfter` from a shared call is no such failure: the service has asked for fewer requests.
     """
     handler, run = attempt.handler, attempt.run
-    if handler.items and run.attempt == 1 and not run.losses:
+    if handler.items and (run.attempt == 1 or run.together) and not run.losses:
         with suppress(Exception):
             return handler, handler.items.kind_of(attempt.arguments(), run.tenant, has_hooks=bool(handler.hooks))
     return attempt
@@ -95,6 +99,8 @@ class SharedCall:
                     raise
         self._wanting -= item.wants
         if isinstance(item.outcome, BaseException):
+            if self.kind is not attempt and isinstance(verdict := verdict_in(item.outcome), RetryAfter):
+                vars(verdict)[DETAILS] = {TOGETHER: True}
             raise item.outcome.with_traceback(item.trace)
         return item.outcome
 

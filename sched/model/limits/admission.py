@@ -2,7 +2,8 @@
 
 A limit's used *slots* are counted from the rows of the runs that are running or waiting for a worker, so there is no
 counter that could drift. Held runs with the same queue, limits and keys form a *group*. The keys of a limit form a
-*line* and take turns: the next key in line gets the next free slot.
+*line* and take turns: the next key in line gets the next free slot. If queues have weights, a limit has a line
+for each queue, and a weighted draw picks the queue for each start.
 
 If a limit has few keys, `plan` receives all its groups. If it has many, `plan` receives only a `Window`: the keys that
 are next in line.
@@ -18,7 +19,7 @@ from rota.sched.base.chance import CHANCE, Chance
 from rota.sched.model.limits import JOB, StoredLimit, rules_text
 from rota.sched.model.limits.circuit import KEY_ROW, LEVELS, Circuit
 from rota.sched.model.limits.gauge import NEXT, SLACK, Gauge, measure, wait_of
-from rota.sched.model.limits.groups import HeldGroup, Slot, gates_in, shared_in, turn_in, turn_place
+from rota.sched.model.limits.groups import HeldGroup, Slot, gates_in, queue_in, shared_in, turn_in, turn_place
 from rota.sched.model.limits.pace import rates_of
 
 type States = Mapping[str, Mapping[str, Any]]
@@ -29,6 +30,7 @@ __all__ = [
     "PACE",
     "SLACK",
     "HeldGroup",
+    "LineName",
     "Slot",
     "Turns",
     "Window",
@@ -41,23 +43,38 @@ PACE = 0.025
 """The shortest pause between two checks of held runs, in seconds. Under a high rate, one check starts several runs."""
 AGAIN = 1.0
 """The longest pause between two checks of held runs, in seconds."""
-PLACE = "place"
-"""An entry in the state of a limit with many keys: the *place* in its line at which the next window begins.
 
-The entry also has the number of starts that are left in the turn of the key at that place.
-"""
+
+class LineName(NamedTuple):
+    """Names a line.
+
+    limit: the first limit that its groups have to pass. For a window whose first limit is that of a tenant, or a job's ban
+        on overlapping runs, it is only the prefix `tenant:` or `job:`, because all such limits share one line.
+    queue: the queue of its groups. Empty if queues have no weights, and so share one line.
+    """
+
+    limit: str
+    queue: str = ""
+
+    @property
+    def turn(self) -> str:
+        """The entry in the limit's state that has the key of the latest start, and the starts that are left in its turn."""
+        return f"turn {self.queue}".rstrip()
+
+    @property
+    def place(self) -> str:
+        """Like `turn`, for a line with many keys. The entry has the *place* at which the next window begins."""
+        return f"place {self.queue}".rstrip()
 
 
 class Window(NamedTuple):
     """The keys that are next in a line that is too long to read completely. Each of these keys gets one turn.
 
-    name: the first limit that the window's groups have to pass. If that is the limit of a tenant, or a job's ban on
-        overlapping runs, it is only the prefix `tenant:` or `job:`, because all such limits share one line.
     groups: the groups of these keys, in the order of their turns.
     spare: other groups of the line. They get the remaining room if fewer than `enough` runs of `groups` can start.
     """
 
-    name: str
+    name: LineName
     groups: Sequence[HeldGroup]
     spare: Sequence[HeldGroup] = ()
     enough: int = 1
@@ -72,7 +89,8 @@ class Turns(NamedTuple):
     soonest: the time in seconds until a run that is still held has room. Infinite if each of them waits for the end of a run.
     probes: the groups whose runs test whether a service is back, after a circuit breaker has paused their limit. The
         store starts the runs that were tried least recently.
-    stops: the windows whose limits became full, each with the place at which the next window has to begin.
+    stops: the windows whose limits became full, each with the place at which the next window has to begin. None
+        if other lines have taken all the room, so that the same window comes again.
     recount: computes `states` again if the store starts other numbers of runs than `take` says.
     paced: the `HeldGroup.limits` of each group in `take` that is subject to a rate. The store marks these runs, so that
         it checks the rate again when a worker starts them.
@@ -83,7 +101,7 @@ class Turns(NamedTuple):
     wait: float
     soonest: float = math.inf
     probes: Collection[HeldGroup] = ()
-    stops: Mapping[str, str] = {}
+    stops: Mapping[LineName, str | None] = {}
     recount: Callable[[Mapping[HeldGroup, int]], States] | None = None
     paced: Collection[str] = ()
 
@@ -104,14 +122,6 @@ class _Line:
     once: each key gets only one turn.
     """
 
-    chance = CHANCE
-    weights: Mapping[str, int] = {}
-    """The weights of queues.
-
-    A key can have held runs in several queues. With weights, a weighted draw picks the queue for each start. Without
-    them, the key's oldest run goes first.
-    """
-
     def __init__(self, turns: Iterable[Sequence[HeldGroup]], left: int = 0, *, once: bool = False) -> None:
         self._turns = deque(sorted(groups, key=lambda group: group.since) for groups in turns)
         self.left, self._once = left, once
@@ -123,7 +133,7 @@ class _Line:
         """The group whose run starts next. None if no group has room."""
         while self._turns:
             groups = self._turns[0]
-            for group in self._in_order(groups, gauges) if len(groups) > 1 else groups:
+            for group in _in_order(groups, gauges) if len(groups) > 1 else groups:
                 if held[group] and not wait_of(gauges, group):
                     name, key = turn_in(group.limits)
                     self.left = self._rest = (self._rest or gauges[name].rules(key).get("weight", 1)) - 1
@@ -137,30 +147,28 @@ class _Line:
             self._rest = 0
         return None
 
-    def _in_order(self, groups: list[HeldGroup], gauges: Mapping[str, Gauge]) -> list[HeldGroup]:
-        first = _opened(gauges, groups[0]) % len(groups)  # after each pause, a breaker probes with another group
-        groups = groups[first:] + groups[:first]
-        if not self.weights:
-            return groups
-        lots = {group.queue: self.chance.expovariate(self.weights.get(group.queue, 1)) for group in groups}
-        return sorted(groups, key=lambda group: lots[group.queue])
+
+def _in_order(groups: list[HeldGroup], gauges: Mapping[str, Gauge]) -> list[HeldGroup]:
+    """The groups of one key. The oldest goes first, but after each pause, a breaker probes with another."""
+    first = _opened(gauges, groups[0]) % len(groups)
+    return groups[first:] + groups[:first]
 
 
 def _opened(gauges: Mapping[str, Gauge], group: HeldGroup) -> int:
     return sum(gauges[name].opened(key) for name, key in gates_in(group.limits))
 
 
-def _by(groups: Iterable[HeldGroup], part: Callable[[str], str]) -> dict[str, list[HeldGroup]]:
-    found: defaultdict[str, list[HeldGroup]] = defaultdict(list)
+def _by[T](groups: Iterable[HeldGroup], part: Callable[[str], T]) -> dict[T, list[HeldGroup]]:
+    found: defaultdict[T, list[HeldGroup]] = defaultdict(list)
     for group in groups:
         found[part(group.limits)].append(group)
     return found
 
 
-def _whole_line(gauge: Gauge, groups: Sequence[HeldGroup]) -> _Line:
+def _whole_line(gauge: Gauge, name: LineName, groups: Sequence[HeldGroup]) -> _Line:
     """Returns the line of a limit whose groups are all known. It continues where the previous plan stopped."""
     by_key = _by(groups, lambda limits: turn_in(limits)[1])
-    last, left = gauge.state.get("turn", ["", 0])
+    last, left = gauge.state.get(name.turn, ["", 0])
     keys = sorted(by_key)
     first = next((n for n, key in enumerate(keys) if key > last or (key == last and left)), 0)
     return _Line((by_key[key] for key in keys[first:] + keys[:first]), left if keys[first] == last else 0)
@@ -168,7 +176,7 @@ def _whole_line(gauge: Gauge, groups: Sequence[HeldGroup]) -> _Line:
 
 def _window_line(gauge: Gauge | None, window: Window) -> _Line:
     turns = _by(window.groups, turn_place)
-    place, left = gauge.state.get(PLACE, ["", 0]) if gauge else ("", 0)
+    place, left = gauge.state.get(window.name.place, ["", 0]) if gauge else ("", 0)
     return _Line(turns.values(), left if next(iter(turns), None) == place else 0, once=True)
 
 
@@ -186,16 +194,23 @@ class _Plan:
         for name, key in gates_in(group.limits):
             self.gauges[name].take(group.queue, key, cost)
 
-    def serve(self, lines: Sequence[_Line], most: int, chance: Chance) -> None:
-        """Takes runs from each line in turn, until the plan has `most` runs or no line has room."""
-        waiting = deque(chance.sample(lines, len(lines)))  # no line may always be first at a shared queue or tenant
+    def serve(
+        self, lines: Sequence[tuple[LineName, _Line]], most: int, weights: Mapping[str, int], chance: Chance
+    ) -> None:
+        """Takes runs until the plan has `most` or no line has room. For each, it draws a queue, whose lines take turns."""
+        queues: defaultdict[str, deque[_Line]] = defaultdict(deque)
+        for name, line in chance.sample(lines, len(lines)):  # no line may always be first at a shared queue or tenant
+            queues[name.queue].append(line)
         room = most - self.take.total()
-        while waiting and room > 0:
-            line = waiting.popleft()
+        while queues and room > 0:
+            (queue,) = chance.choices([*queues], [weights.get(each, 1) for each in queues]) if weights else queues
+            line = queues[queue].popleft()
             if (chosen := line.next(self.held, self.gauges)) is not None:
-                waiting.append(line)
+                queues[queue].append(line)
                 self.start(chosen)
                 room -= 1
+            elif not queues[queue]:
+                del queues[queue]
 
     def full(self, group: HeldGroup) -> bool:
         """Whether the limit of a group's handler or queue has no room for any key."""
@@ -223,7 +238,7 @@ def plan(  # noqa: PLR0913 - all that the store has read
     most: int,
     *,
     windows: Sequence[Window] = (),
-    weights: Mapping[str, int] | None = None,
+    weights: Mapping[str, int] = {},
     chance: Chance = CHANCE,
 ) -> Turns:
     """Decides which held runs may start now, at most `most`.
@@ -234,24 +249,24 @@ def plan(  # noqa: PLR0913 - all that the store has read
     slots, every = list(slots), [*groups, *(group for each in windows for group in (*each.groups, *each.spare))]
     made = _Plan(measure(limits, slots, every, now), every)
     gauges = made.gauges
-    whole = {name: _whole_line(gauges[name], each) for name, each in _by(groups, lambda it: turn_in(it)[0]).items()}
-    parts = {each.name: _window_line(gauges.get(each.name), each) for each in windows}
-    for line in (*whole.values(), *parts.values()):
-        line.weights, line.chance = weights or {}, chance
-    made.serve([*whole.values(), *parts.values()], most, chance)
+    by_line = _by(groups, lambda it: LineName(turn_in(it)[0], queue_in(it) if weights else ""))
+    whole = {name: _whole_line(gauges[name.limit], name, each) for name, each in by_line.items()}
+    parts = {each.name: _window_line(gauges.get(each.name.limit), each) for each in windows}
+    ready = {each.name for each in windows if not all(wait_of(gauges, group) for group in each.groups)}
+    made.serve([*whole.items(), *parts.items()], most, weights, chance)
     poor = [each for each in windows if parts[each.name].starts < each.enough]
-    made.serve([_Line(_by(each.spare, turn_place).values()) for each in poor], most, chance)
+    made.serve([(each.name, _Line(_by(each.spare, turn_place).values())) for each in poor], most, weights, chance)
 
     turns: defaultdict[str, dict[str, Any]] = defaultdict(dict)
     for name, line in (*parts.items(), *whole.items()):
-        if line.last and (turn := turn_in(line.last.limits))[0] == name:
-            turns[name]["turn"] = [turn[1], line.left]
-    stops = {}
+        if line.last and (turn := turn_in(line.last.limits))[0] == name.limit:
+            turns[name.limit][name.turn] = [turn[1], line.left]
+    stops: dict[LineName, str | None] = {name: None for name in ready if not parts[name].last}
     for window in windows:
         line = parts[window.name]
         if line.last:
             place = turn_place(line.last.limits) + ("" if line.left else "~")  # "~" sorts after all groups of the turn
-            turns[window.name][PLACE] = [place, line.left]
+            turns[window.name.limit][window.name.place] = [place, line.left]
             if made.take.total() >= most or any(made.full(group) for group in window.groups):
                 stops[window.name] = place
 

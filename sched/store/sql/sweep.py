@@ -3,13 +3,14 @@
 Schedulers sweep with each of their heartbeats.
 """
 
+import json
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
 import sqlalchemy as sa
 from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.base.sizes import LEFT_OUT_JSON
-from rota.sched.model.run import STEP_SECONDS
+from rota.sched.model.run import STEP_SECONDS, Member
 from rota.sched.store.common.limits.declarations import settle_limits
 from rota.sched.store.common.order import sweep_lines
 from rota.sched.store.sql import tables as t
@@ -63,7 +64,10 @@ def _recover(store: Base, dead: list[int], now: str, empty: Sequence[str], after
     m, counts, moved, deaths = t.member.c, Counter[str](), [], []
     runs = yield from store.lock_free_runs(t.run.c.ended_at.is_(None), ~t.asleep(t.run.c), whole=False)
     rows = yield Query(sa.select(m.id, m.state, m.watermark))  # after the locks, so it has every run's worker
-    members = {member: (state == "live", watermark) for member, state, watermark in rows}
+    members = {member: Member(state == "live", watermark) for member, state, watermark in rows}
+    if gone := {run.owner for run in runs if run.state == "running" and not members.get(run.owner, Member()).live}:
+        for member, stats in (yield Query(sa.select(m.id, m.stats).where(m.id.in_(gone)))):
+            members[member] = members[member]._replace(figures=json.loads(stats))
     newest: defaultdict[str, str] = defaultdict(str)
     for run in runs:
         if run.state == "running":

@@ -101,7 +101,7 @@ def test_a_run_whose_last_attempt_fails_is_dead(error):
         (Cancel("not needed"), "cancelled", "not needed", 0),
         (Cancel(), "cancelled", "cancelled by its handler", 0),
         (Snooze("5m"), "snooze", None, 300),
-        (RetryAfter("1h"), "retry", "RetryAfter: failed, next attempt in 1h", 3600),
+        (RetryAfter("1h"), "retry", "RetryAfter: asked to wait 1h", 3600),
         (Superseded("taken away"), "release", None, 0),
     ],
 )

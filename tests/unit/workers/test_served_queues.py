@@ -1,7 +1,7 @@
 """The queues that a worker serves."""
 
 from rota import App
-from rota.workers.service import served_queues
+from rota.workers.served_queues import served_queues
 
 
 def test_a_worker_serves_its_apps_queues_or_the_chosen_ones_and_warns_of_likely_typos(caplog):

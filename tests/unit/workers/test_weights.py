@@ -15,7 +15,7 @@ from rota.workers.inbox import messages
 from rota.workers.inbox.messages import AWAIT_SECONDS, WeightedQueue
 from rota.workers.inbox.weights import Strides
 from rota.workers.prefetch import Prefetch
-from rota.workers.service import queue_weights
+from rota.workers.served_queues import queue_weights
 
 from tests.unit.conftest import a_delivered_attempt
 from tests.unit.workers.test_pipeline import Bench

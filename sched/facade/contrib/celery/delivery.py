@@ -54,7 +54,7 @@ def message_of(task: Any, attempt: Attempt, *, started: bool, **around: Any) -> 
         content_encoding=encoding,
         headers=headers,
         properties={**properties, "delivery_tag": around.get("delivery_tag")},
-        delivery_info={**route, "redelivered": started or bool(run.losses)},
+        delivery_info={**route, "redelivered": started or bool(run.losses) or run.cut_off},
         accept=accepted,
         **around,
     )

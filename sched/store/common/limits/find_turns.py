@@ -5,7 +5,7 @@ The groups of held runs take turns, and one call of `look` (a *look*) decides wh
 The index of held runs is sorted by gates. So the groups with the same queue and the same first limit are neighbours,
 and form a *section*. For this purpose all tenants' limits count as one limit, and so do all the gates that keep the
 runs of a job from overlapping. `look` finds the sections, and skips those whose queue or limit has no room. All
-sections of one limit form its *line*.
+sections of one limit form its *line*. If queues have weights, each section is a line of its own.
 
 If a line is long, `look` reads only a *window* of it: the groups after the one that last had its turn. That position
 (*place*) is stored in the limit's state, so that all schedulers share it.
@@ -23,7 +23,7 @@ from typing import NamedTuple
 
 from rota.sched.base.chance import CHANCE, Chance
 from rota.sched.model.limits import JOB, StoredLimit
-from rota.sched.model.limits.admission import AGAIN, PLACE, Turns, Window, plan
+from rota.sched.model.limits.admission import AGAIN, LineName, Turns, Window, plan
 from rota.sched.model.limits.circuit import NEVER
 from rota.sched.model.limits.gauge import measure
 from rota.sched.model.limits.groups import TENANT, HeldGroup, Slot, gates_in, place_of, queue_in, shared_in
@@ -60,9 +60,9 @@ class Bookmarks:
     scan_pause: float = SCAN_PAUSE
     any_held: bool = False
     """Whether the last look found held runs."""
-    scans: dict[str, tuple[str, str]] = field(default_factory=dict)
+    scans: dict[LineName, tuple[str, str]] = field(default_factory=dict)
     """For each long line: the place of its latest turn, and the place that the scan has reached since then."""
-    sizes: dict[str, int] = field(default_factory=dict)
+    sizes: dict[LineName, int] = field(default_factory=dict)
     """The size of the next window of each long line.
 
     It grows and shrinks with the number of starts in the last window. If a rate limit allows only one start at a time,
@@ -91,7 +91,7 @@ def _latest(old: Sequence[str], new: Iterable[str]) -> list[str]:
 class _Section(NamedTuple):
     """The groups with the same queue and the same first limit.
 
-    name: the name of the section's line.
+    name: the limit of the section's line.
     start: the common prefix of the gates of its groups.
     known: the gates of its first groups.
     whole: `known` has all of its groups.
@@ -142,9 +142,9 @@ def _after(store: Store, sections: Iterable[_Section], place: str, most: int) ->
     return sorted(set(found), key=lambda gates: (place_of(gates) <= place, place_of(gates), gates))[:most]
 
 
-def _latest_turn(limits: Mapping[str, StoredLimit], states: Mapping[str, Mapping[str, object]], name: str) -> str:
-    state = states.get(name) or (limits[name].state if name in limits else {})
-    place = state.get(PLACE)
+def _latest_turn(limits: Mapping[str, StoredLimit], states: Mapping[str, Mapping[str, object]], line: LineName) -> str:
+    state = states.get(line.limit) or (limits[line.limit].state if line.limit in limits else {})
+    place = state.get(line.place)
     return str(place[0]) if isinstance(place, list) else ""
 
 
@@ -166,16 +166,16 @@ def look(  # noqa: PLR0913 - each is an input of the decision
     sections = [section for section in sections if queue_in(section.known[0]) not in marks.queues.yielding]
     heads = [section.known[0] for section in sections]
     gauges = measure(limits, slots, [HeldGroup(head, 1, NEVER) for head in heads], now)
-    lines: defaultdict[str, list[_Section]] = defaultdict(list)
+    lines: defaultdict[LineName, list[_Section]] = defaultdict(list)
     full = []  # the first group of each section without room, from which `plan` computes the time to wait
     for section, head in zip(sections, heads, strict=True):
         if any(gauges[name].wait(queue_in(head), None) for name in shared_in(head)):
             full.append(head)
         else:
-            lines[section.name].append(section)
+            lines[LineName(section.name, queue_in(head) if marks.queues.weights else "")].append(section)
 
     short: list[str] = []
-    long: dict[str, _Part] = {}
+    long: dict[LineName, _Part] = {}
     for name, line in lines.items():
         turn = _latest_turn(limits, {}, name)
         since, place = marks.scans.get(name, ("", ""))
@@ -264,13 +264,15 @@ class _Part(NamedTuple):
     spare: Sequence[str]
 
 
-def _move_on(marks: Bookmarks, long: Mapping[str, _Part], limits: Mapping[str, StoredLimit], turns: Turns) -> Turns:
+def _move_on(
+    marks: Bookmarks, long: Mapping[LineName, _Part], limits: Mapping[str, StoredLimit], turns: Turns
+) -> Turns:
     """Records where the scan of each long line continues. Shortens the wait while a line has room and unread keys."""
     taken = [group.limits for group in turns.take]
     soonest = turns.soonest
     for name, part in long.items():
         end = place_of(part.gates[-1])
-        marks.scans[name] = _latest_turn(limits, turns.states, name), turns.stops.get(name, end)
+        marks.scans[name] = _latest_turn(limits, turns.states, name), turns.stops.get(name, end) or part.place
         served = len(set(part.gates).intersection(taken))
         size = marks.enough + 2 * served if name in turns.stops else max(marks.window, 2 * served)
         marks.sizes[name] = min(size, WIDER * marks.window)

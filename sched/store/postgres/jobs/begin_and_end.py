@@ -15,7 +15,7 @@ from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import FEW
-from rota.sched.model.attempts import CUT_OFF, KEPT, Begins, Begun, End, Standing
+from rota.sched.model.attempts import CUT_OFF, KEPT, TOGETHER, Begins, Begun, End, Standing
 from rota.sched.model.limits import JOB
 from rota.sched.model.limits.pace import MOMENT
 from rota.sched.model.run import pause_without_handler, unknown_to_worker
@@ -67,6 +67,7 @@ _COPY = """case when num_nonnulls(r.lineage, r.backfill, r.checkpoint) > 0 then 
 """The copy of a run's checkpoint, with the order of its keys. It outlasts a redrive."""
 _HAS = """case when num_nonnulls(r.errors, r.lineage, r.backfill) > 0
   then (select 1 from rota.{} s where s.job_id = r.job_id and s.scheduled_for = r.scheduled_for limit 1) end is not null"""
+_FAILURES = "jsonb_path_query_array(r.errors, '$[*] ? (!exists(@.interruption))')"
 _BEGUN = {
     "fence": "r.fence",
     "handler": "r.handler",
@@ -75,7 +76,7 @@ _BEGUN = {
     "attempt": "r.attempt",
     "losses": "r.losses",
     "failures": f"""case when jsonb_array_length(r.errors) >= {KEPT} then {KEPT}
-      else coalesce(jsonb_array_length(jsonb_path_query_array(r.errors, '$[*] ? (!exists(@.interruption))')), 0) end""",
+      else coalesce(jsonb_array_length({_FAILURES}), 0) end""",
     "schedule_lag": "date_part('epoch', r.claimed_at - r.due_at)",
     "queue_lag": "date_part('epoch', r.begun_at - r.claimed_at)",
     "policy": f"({whole_policy('r')})::text",
@@ -92,6 +93,7 @@ _BEGUN = {
     "redrives": "case jsonb_typeof(r.lineage) when 'array' then jsonb_array_length(r.lineage) else 0 end",
     "has_steps": _HAS.format("step"),
     "has_stream": _HAS.format("stream"),
+    "together": f"coalesce(({_FAILURES} -> -1) ? '{TOGETHER}', false)",
 }
 """The SQL for each field of `Begun` after its key."""
 

@@ -14,8 +14,8 @@ The row `recovery` of `rota.duty` stores the time of the last sweep (`ran_at`), 
 from collections import defaultdict
 from collections.abc import Sequence
 
-from rota.sched.model.run import DOUBTS, LOST_MESSAGES, STEP_SECONDS
-from rota.sched.model.states import lose
+from rota.sched.model.run import DOUBTS, KILLED_IN_DRAIN, LOST_MESSAGES, STEP_SECONDS
+from rota.sched.model.states import DRAINING, lose
 from rota.sched.store.common.limits.declarations import unsettled
 from rota.sched.store.common.order import sweep_lines
 from rota.sched.store.postgres.fragments import (
@@ -113,6 +113,9 @@ _RETURNED = f"""case when {_LAST_ERROR} ~ '^[0-9-]+T[0-9:.]+Z$' and ({_LAST_ERRO
       then ({_LAST_ERROR})::timestamptz end"""
 """When a worker has handed a run back (`lost_messages.queued_at`)."""
 
+_DRAINED = f"exists (select from rota.member d where d.id = r.owner and not (d.stats -> '{DRAINING}') ? r.handler)"
+"""Whether a run's worker had begun to drain (`Member.has_drained`)."""
+
 # The message of a run is `missing` if a worker should have received it long ago: its queue is empty, or a worker began a run
 # that was published `after` seconds later (`sched/model/lost_messages.py`). Runs that a live scheduler may still be
 # publishing are skipped. The wait doubles each time (rule 7 in docs/explanation/protocol.md). Otherwise sweeps could
@@ -126,7 +129,7 @@ with newest as materialized (
 ),
 alive as materialized (
   select r.job_id, r.scheduled_for, r.dispatch, r.fence, r.losses, r.cancel_requested, case
-    when r.state = 'running' then case when w.id is null then 'lost' end
+    when r.state = 'running' then case when w.id is not null then null when {_DRAINED} then 'drained' else 'lost' end
     when r.expires_at <= t.at then 'expire'
     when r.ready_at is not null or not (r.{IDLE}) then null
     when r.dispatch < (select since from rota.broker_in_use) then 'moved'
@@ -186,12 +189,16 @@ EXPIRE = _end(_LATE, "expired", EXPIRED)
 _WORKER_LOST = """jsonb_build_object('attempt', r.attempt, 'type', 'WorkerLost',
   'message', concat('worker ', r.owner, ' was lost'), 'interruption', true)"""
 
+_WORKER_STOPPED = f"""jsonb_build_object('attempt', r.attempt, 'type', 'WorkerStopped',
+  'message', concat('worker ', r.owner, ' {KILLED_IN_DRAIN}'), 'interruption', true)"""
+_WORKER_GONE = f"(case when {_DRAINED} then {_WORKER_STOPPED} else {_WORKER_LOST} end)"
+
 # Returns the runs of lost workers to their queues. A run with limits has to wait for room in them again, so its old
 # message must not begin it any more.
 REQUEUE = f"""{_LIVES_ON}
-update rota.run r set state = 'waiting', owner = null, fence = null, losses = losses + 1, attempt = attempt - 1,
+update rota.run r set state = 'waiting', owner = null, fence = null, losses = losses + (not {_DRAINED})::int, attempt = attempt - 1,
   dispatch = case when r.limits is null then r.dispatch else 0 end,
-  errors = {with_error("r.errors", _WORKER_LOST)}, ready_at = clock_timestamp() from x where {SAME_RUN} returning 1
+  errors = {with_error("r.errors", _WORKER_GONE)}, ready_at = clock_timestamp() from x where {SAME_RUN} returning 1
 """
 
 POISON = f"""{_LIVES_ON},
@@ -239,7 +246,8 @@ def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Step
     found = yield Query(LOST, {"empty": list(empty), "after": after})
     moves: dict[str, Rows] = defaultdict(list)
     for *ref, why, losses, cancel_requested in found:
-        moves[lose(losses, cancel_requested=cancel_requested) if why == "lost" else why].append(tuple(ref))
+        fate = lose(losses, cancel_requested=cancel_requested, drained=why == "drained")
+        moves[fate if why in {"lost", "drained"} else why].append(tuple(ref))
     done: dict[str, Rows] = defaultdict(list)
     for event, refs in moves.items():
         done[event] = yield Query(_MOVES[event], _named(refs, event))
