@@ -244,8 +244,10 @@ def need_unix(command: str, instead: str = "") -> None:
 
 
 def still_paused(client: Client, target: str) -> str:
-    """Says which pauses of jobs and queues hold up a job or run that a command has tried to start."""
+    """Says which pauses hold up a job or run that a command has tried to start, and whether it is too late for a run."""
     with suppress(RotaError):  # the change itself has succeeded
-        remedies = dict.fromkeys(each.remedy for each in client.explain(target) if each.code == "paused")
-        return "".join(f"; it waits for `{each}`" for each in remedies)
+        reasons = client.explain(target)
+        remedies = dict.fromkeys(each.remedy for each in reasons if each.code == "paused")
+        late = [f". {each.text.removesuffix('.')}" for each in reasons if each.code == "too_late"]
+        return "".join([*(f"; it waits for `{each}`" for each in remedies), *late])
     return ""

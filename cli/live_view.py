@@ -8,6 +8,7 @@ from typing import Any
 from rota.cli.options import moment
 from rota.cli.render import output
 from rota.sched.base.errors import RotaError
+from rota.sched.client.explain.live import expires_first
 from rota.sched.model.hosted_tasks import call_text, handler_text
 lazy from rota.sched.client.client import AsyncClient
 lazy from rota.sched.store.views import Row
@@ -53,7 +54,8 @@ def _time(row: Row) -> str:
 
 def _line(row: Row) -> str:
     error = (row["errors"] or [{"interruption": True}])[-1]
-    waits = "waits" if error.get("interruption") else "failed, and will be retried"
+    retried = "expires before its retry" if expires_first(row, row.get("retry_at")) else "will be retried"
+    waits = "waits" if error.get("interruption") else f"failed, and {retried}"
     outcome = row.get("outcome") or ("dead" if "died_at" in row else waits)
     why = row.get("reason") or (f"{error.get('type')}: {error.get('message')}" if outcome.startswith("failed") else "")
     if row.get("state") == "sleeping":

@@ -257,10 +257,12 @@ class Worker:
             await link.run(announce(rows_of(app), [queue for queue in self._queues if queue in own]))
 
     async def _declare(self, member: int) -> None:
-        """Announces the handlers as this member, together with their limits on concurrency and rate.
+        """Announces the handlers as this member, together with their limits and the weights of the queues.
 
         Then applies those limits to the runs that schedulers had claimed before the store knew the limits.
         """
+        if self._weights:  # schedulers need them before the first run frees a slot of a limit
+            await self._end_link.run(self._store.beat(member, {"weights": self._weights}, None))
         await self.announce(self._end_link, member)
         if self._limited:
             await self._end_link.run(self._store.limits(EnforceLimits()))

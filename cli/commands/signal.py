@@ -1,12 +1,13 @@
 """`rota signal` sends a signal to a job."""
 
 import json
+from contextlib import suppress
 from typing import Annotated, Any
 
 import typer
 from rota.cli.common import command, still_paused
 from rota.cli.options import text
-from rota.sched.base.errors import UsageError
+from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.shell import word
 lazy from rota.cli.render import output
 lazy from rota.sched.client.client import Client
@@ -36,7 +37,14 @@ def signal(
     words = f"sent signal {name!r} with the value {output.brief(signal_value(value))}"
     if sent.duplicate:
         words = f"already has signal {name!r} with signal key {key!r}"
-    output.report(sent._asdict(), f"{job}: {words}{still_paused(client, job)}")
+    output.report(sent._asdict(), f"{job}: {words}{_if_dead(client, job) or still_paused(client, job)}")
+
+
+def _if_dead(client: Client, job: str) -> str:
+    with suppress(RotaError):  # the signal itself is stored
+        if client.get(job).state == "dead":
+            return "; but the run is dead, so only a redrive lets it take the signal"
+    return ""
 
 
 def signal_value(value: str) -> Any:

@@ -206,7 +206,7 @@ def columns(kind: RowKind, found: Sequence[Row]) -> Columns:
 
 
 _NOTES = {
-    "retry_at": "next attempt at {retry_at}",
+    "retry_at": "next attempt due at {retry_at}",
     "catchup": "claimed late",
     "missed": "ticks skipped before this run: {missed}",
     "expires_at": "expires at {expires_at} unless it has started by then",

@@ -15,6 +15,7 @@ from rota.cli.web.formats import described, run_id
 from rota.sched.base.durations import offset_text, rfc3339, seconds_between
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.client.explain.findings import is_sleep
+from rota.sched.client.explain.live import expires_first
 from rota.sched.model.backfill import PORTION, UNKNOWN, Gap, passed_ticks, times_since
 from rota.sched.model.declared_schedules import stored_schedule
 lazy from rota.cli.web.connections import Desk, Reader
@@ -170,12 +171,18 @@ def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
             found.append(Moment(failed, f"{failed_part(error)}: {what}{error.get('message')}", bad=True))
     found += _breaks(run, steps)
     if run.get("retry_at") and run.get("state") != "sleeping":
-        found.append(Moment(max(run["retry_at"], failed), "the next attempt starts"))
+        found.append(_next_attempt(run, failed))
     if end := end_of(run):
         outcome = run.get("outcome", "dead")
         found.append(Moment(end if outcome == "succeeded" else max(end, failed), outcome, bad=outcome == "dead"))
     found.sort(key=lambda each: (each.at, not each.redriven))
     return [(each, _after(seconds_between(origin, each.at))) for each in found]
+
+
+def _next_attempt(run: Row, failed: str) -> Moment:
+    if expires_first(run, run["retry_at"]):
+        return Moment(max(run["expires_at"], failed), "it expires before its next attempt")
+    return Moment(max(run["retry_at"], failed), "the next attempt starts")
 
 
 def _breaks(run: Row, steps: Sequence[Row]) -> Iterator[Moment]:

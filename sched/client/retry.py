@@ -46,4 +46,4 @@ def _instead(view: JobView, name: str, *, of_run: bool) -> str:
             return f"it waits for {awaited}, and `rota explain {job}` says more"
         start = f"rota trigger {job}" if view.job["schedule"] else f"rota update {job} --in 0s"
         return f"its next run has not started, and `{start}` starts a run now"
-    return f"it has ended, and `rota show {name}` says how. Submit the job again to repeat it"
+    return f"it has ended, and `rota show {name}` says how. Submit the job again to repeat it, with a new job key if it has one"

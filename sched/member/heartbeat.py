@@ -185,7 +185,7 @@ class Heartbeat(threading.Thread):
         """
 
     def run(self) -> None:
-        pause = self._beat / 10  # send the first heartbeat early: schedulers read a worker's queue weights from it
+        pause = self._beat / 10  # send the first heartbeat early: the status reads a worker's queues from it
         while self._rest(pause):
             try:
                 self._ping_loop(pause)

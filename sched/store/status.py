@@ -110,7 +110,7 @@ DEGRADED = {
         "a worker with an idle pool starts no task, although tasks wait for it",
         "read its log, or restart it",
     ),
-    "no_consumers": ("a queue has messages but no worker", "start one with `rota worker --queue`"),
+    "no_consumers": ("a queue has waiting runs but no worker", "start one with `rota worker --queue`"),
 }
 """The codes in `degraded`, each with its meaning and a remedy."""
 
@@ -204,6 +204,7 @@ def summary(  # noqa: PLR0913 - one for each part of the status
     keep: float | None,
     clashes: Iterable[Clash],
     waiting: Collection[str] | None = None,
+    held: Collection[str] = (),
     read_only: bool = False,
     **counted: Any,
 ) -> StatusView:
@@ -216,6 +217,7 @@ def summary(  # noqa: PLR0913 - one for each part of the status
     days, keep: the days of history, the oldest first, and how long a day is kept.
     waiting: the queues that have waiting or retrying runs. Messages in other queues without consumers are leftovers,
     and do not count unless a job is due there. With None, all messages count.
+    held: the queues with runs that wait for a limit. They need a worker, although they have no message.
     read_only: the session may not write. If a member is live, that concerns only the reader's role or server.
     """
     live = [m["stats"] for m in members if m["state"] == "live"]
@@ -264,7 +266,7 @@ def summary(  # noqa: PLR0913 - one for each part of the status
         if m["state"] == "live"
         for code, cause in m["stats"].get("causes", {}).items()
     }
-    return replace(view, causes=causes, degraded=sorted({*words, *_degraded(view, due_s)}))
+    return replace(view, causes=causes, degraded=sorted({*words, *_degraded(view, due_s, held)}))
 
 
 def _queue(queue: Row, depth: Row, run_s: float | None) -> Row:
@@ -285,7 +287,7 @@ def _corrected(queue: str, depth: Row, workers: Sequence[Row], *, wanted: bool) 
     if counted != 0:
         return depth
     serving = sum(queue in each.get("serves", ()) for each in workers if not each.get("degraded"))
-    consumers = serving or (0 if all(workers) else None)
+    consumers = serving or (0 if all(each.keys() - {"day", "weights"} for each in workers) else None)
     return {**depth, "consumers": consumers, **({} if serving or wanted else {"ready": 0})}
 
 
@@ -298,7 +300,7 @@ def _member(row: Row, today: str) -> Row:
     return {**own, "running": figures.get("running", 0), **host, **counters}
 
 
-def _degraded(view: StatusView, due_s: dict[str, float]) -> Iterable[str]:
+def _degraded(view: StatusView, due_s: dict[str, float], held: Collection[str]) -> Iterable[str]:
     kinds = {member["kind"] for member in view.members if member["state"] == "live"}
     yield from (f"no_{kind}" for kind in ("scheduler", "worker") if kind not in kinds)
     if view.parked:
@@ -307,7 +309,8 @@ def _degraded(view: StatusView, due_s: dict[str, float]) -> Iterable[str]:
         yield "order_blocked"
     if view.history["late"]:
         yield "history_late"
-    if any(queue["ready"] and not queue["consumers"] for queue in view.queues):
+    unserved = {queue["name"] for queue in view.queues if queue["consumers"] == 0 and not queue.get("paused")}
+    if unserved.intersection(held) or any(queue["ready"] and not queue["consumers"] for queue in view.queues):
         yield "no_consumers"
     if any(due_s.get(queue["name"], 0.0) > STALLED_SECONDS for queue in view.queues if not queue["capped"]):
         yield "stalled"

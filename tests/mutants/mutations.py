@@ -514,7 +514,7 @@ MUTATIONS = (
     Mutation(
         "recovered-runs-are-not-ready",
         11,
-        (Edit(DUTIES, "_WORKER_LOST)}, ready_at = clock_timestamp() from", "_WORKER_LOST)} from"),),
+        (Edit(DUTIES, "_WORKER_GONE)}, ready_at = clock_timestamp() from", "_WORKER_GONE)} from"),),
         (CONFORMANCE + "test_a_lost_worker_spends_no_attempt",),
     ),
     Mutation(
@@ -533,13 +533,13 @@ MUTATIONS = (
     Mutation(
         "a-lost-worker-spends-an-attempt",
         0,
-        (Edit(DUTIES, "losses = losses + 1, attempt = attempt - 1,", "losses = losses + 1,"),),
+        (Edit(DUTIES, "::int, attempt = attempt - 1,", "::int,"),),
         (CONFORMANCE + "test_a_lost_worker_spends_no_attempt",),
     ),
     Mutation(
         "losses-are-not-counted",
         0,
-        (Edit(DUTIES, "losses = losses + 1, attempt", "losses = losses, attempt"),),
+        (Edit(DUTIES, "losses + (not {_DRAINED})::int", "losses"),),
         (CONFORMANCE + "test_a_lost_worker_spends_no_attempt",),
     ),
     Mutation(

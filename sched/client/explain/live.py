@@ -17,6 +17,7 @@ from rota.sched.client.explain.findings import (
     do,
     is_sleep,
     missing_members,
+    no_scheduler,
     queue_of,
     queue_paused,
     run_id,
@@ -46,6 +47,9 @@ def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] =
     """
     state: State | Literal["sleeping"] = run["state"]
     stopped = is_stopped(run, job, status)
+    if state != "running" and expires_first(run, status.now):  # no other remedy can start it any more
+        late = Finding("too_late", say("too_late", run=run), do("show", target=short(run["job_id"])))
+        return [late, no_scheduler(())] if "no_scheduler" in status.degraded else [late]
     if waits_for(run) == "turn":  # `order.py` explains that
         return [*_paused(run, job), *_in_store(run, status, due=False)]
     match state:
@@ -68,9 +72,12 @@ def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] =
     if state in {"waiting", "retrying"} and not run["ready_at"] and run["losses"] >= SUSPECT_LOSSES:
         suspect = Finding("suspect", say("suspect", run=run), do("worker", queue=run["queue"]))
         found.insert(0 if found[0].code == "waits_for_worker" else len(found), suspect)
-    if state != "running" and run["expires_at"] and run["expires_at"] <= status.now:
-        found.insert(0, Finding("too_late", say("too_late", run=run), do("show", target=short(run["job_id"]))))
     return [*_paused(run, job), *found]
+
+
+def expires_first(run: Row, at: str | None) -> bool:
+    """Whether a run's `expires` forbids an attempt that would start at this time."""
+    return bool(at and run.get("expires_at") and run["expires_at"] <= at)
 
 
 def is_stopped(run: Row, job: Row | None, status: StatusView) -> bool:
@@ -189,7 +196,9 @@ def _retrying(run: Row, status: StatusView, *, stopped: bool) -> list[Finding]:
     if error.get("interruption"):
         facts = say("interrupted", run=run, message=error["message"])
     again = say("next_attempt_in_pause" if stopped else "next_attempt", at=run["retry_at"])
-    if due and not run["ready_at"] and seconds_between(run["retry_at"] or status.now, status.now) > LATE_SECONDS:
+    if expires_first(run, run["retry_at"]):
+        again = say("expires_first", run=run)
+    elif due and not run["ready_at"] and seconds_between(run["retry_at"] or status.now, status.now) > LATE_SECONDS:
         again += say("late_retry")
     # The retry of a call would only wait for its jobs again.
     remedy = do("show" if due or error.get("call") else "retry", target=run_id(run))
@@ -204,7 +213,11 @@ def _retrying(run: Row, status: StatusView, *, stopped: bool) -> list[Finding]:
 def _running(run: Row, status: StatusView) -> Finding:
     ago, stop = (run["begun_at"], status.now), _why_last_attempt(run)
     if not (member := _live_worker(run, status)):
-        fate = say("ends_cancelled" if stop else "runs_elsewhere", owner=run["owner"])
+        fate = say("ends_cancelled" if stop else "taken_back", owner=run["owner"])
+        if not stop and run["losses"] >= SUSPECT_LOSSES:
+            fate += say("last_loss", run=run)
+        elif not stop and expires_first(run, status.now):
+            fate += say("then_expires", run=run)
         return Finding("worker_gone", say("began", run=run, ago=ago) + fate + stop, do("status"))
     if _works_on(run):
         report, child = run["progress"], bool(stored_field(run["policy"], "child"))

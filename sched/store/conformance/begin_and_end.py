@@ -10,7 +10,7 @@ from typing import Literal
 import pytest
 from rota.sched.base.durations import read_duration
 from rota.sched.base.errors import Superseded
-from rota.sched.model.attempts import NO_RESULT, End
+from rota.sched.model.attempts import NO_RESULT, TOGETHER, End
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import Policy, Retry, policy
@@ -367,3 +367,14 @@ def test_a_result_that_a_worker_of_0_6_still_owes_is_pending_until_that_worker_i
     assert house.shown(begun.key.job_id).history[0]["late_result"] == "pending"
     house.lose(scheduler, worker)
     assert house.shown(begun.key.job_id).history[0]["late_result"] == "lost"
+
+
+def test_a_begin_says_whether_the_latest_failure_lets_the_run_share_a_call(house: House) -> None:
+    scheduler, worker, _, begun = house.started()
+    marked, plain = json.dumps({"type": "RetryAfter", TOGETHER: True}), json.dumps({"type": "ValueError"})
+    seen = [begun.together]
+    for error in (marked, json.dumps({"type": "Snooze", "interruption": True}), plain):
+        house.run(house.store.settle([End(begun.key, begun.fence, "retry", error=error, redispatch=True)]))
+        (begun,) = house.begin(worker, *house.claim(scheduler))
+        seen.append(begun.together)
+    assert seen == [False, True, True, False]

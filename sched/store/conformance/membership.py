@@ -7,6 +7,7 @@ a scheduler that is gone, unless the broker has confirmed their messages: anothe
 import pytest
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import Begun, Dispatch, End, EndKind, entry
+from rota.sched.model.states import DRAINING, LOSSES_LIMIT
 from rota.sched.store.values import NewMember
 lazy from rota.sched.store.conformance.testbed import House
 lazy from rota.sched.store.views import Check
@@ -46,6 +47,32 @@ def test_a_run_is_dead_after_losing_three_workers(house: House) -> None:
     (dead,) = house.shown(begun.key.job_id).dead
     assert dead["losses"] == 3
     assert dead["reason"].startswith("poison")
+
+
+@pytest.mark.parametrize("earlier", [0, LOSSES_LIMIT - 1])
+def test_a_worker_that_is_killed_while_it_drains_costs_its_runs_no_loss(house: House, earlier: int) -> None:
+    scheduler = house.join()
+    house.submit()
+    (dispatch,) = house.claim(scheduler)
+    for _ in range(earlier):
+        _, (dispatch,) = _lost(house, scheduler, dispatch)
+    for n in range(LOSSES_LIMIT + 1):
+        worker = house.join("worker")
+        (begun,) = house.begin(worker, dispatch)
+        assert (begun.attempt, begun.losses, begun.cut_off) == (1, earlier, bool(n or earlier))
+        house.run(house.store.beat(worker, {DRAINING: ["another handler"]}))
+        assert house.lose(scheduler, worker).requeued == 1
+        (dispatch,) = house.claim(scheduler)
+    last = house.shown(begun.key.job_id).runs[0]["errors"][-1]
+    assert (last["type"], last["message"]) == ("WorkerStopped", f"worker {worker} was killed during its shutdown")
+
+
+def test_a_kill_during_a_drain_is_a_loss_for_a_handler_that_must_not_start_twice(house: House) -> None:
+    scheduler, worker, _, begun = house.started()
+    house.run(house.store.beat(worker, {DRAINING: [begun.handler]}))
+    house.lose(scheduler, worker)
+    (again,) = house.begin(house.join("worker"), *house.claim(scheduler))
+    assert again.losses == 1
 
 
 def test_a_heartbeat_does_not_revive_a_dead_member(house: House) -> None:

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any
 
+import pytest
 from rota.sched.model.edits import Pause
 from rota.sched.model.limits import Limit, PauseLimit, SetLimit
 from rota.sched.store.common.limits.find_turns import WINDOW
@@ -118,3 +119,30 @@ def test_a_lower_rate_does_not_count_from_a_start_that_never_was(house: House) -
     gate.change(SetLimit("stripe", rate="1/h"))
     gate.end(first)
     assert len(gate.begin()) == 1
+
+
+@pytest.mark.parametrize("keys", [6, _MANY])
+def test_queues_share_a_limit_by_weight_and_their_keys_take_turns(house: House, keys: int) -> None:
+    house.queues = ["mail", "other"]
+    gate = _Gate(house, Limit("imports", running=2, key="n"))
+    house.run(house.store.beat(gate.worker, {"weights": {"other": 10**12}}))
+    _submit(house, [*range(keys)] * 2)
+    _submit(house, [997, 998, 999] * 4, queue="other")
+    _hold_all(gate)
+    for _ in range(2):
+        assert _starts(gate, 6) == Counter([997, 998, 999] * 2)
+    assert _starts(gate, keys) == Counter(range(keys))
+
+
+def test_a_long_line_keeps_its_place_while_a_heavier_queue_takes_all_the_room(house: House) -> None:
+    house.queues = ["mail", "other"]
+    gate = _Gate(house, Limit("imports", running=2, key="n"))
+    house.run(house.store.beat(gate.worker, {"weights": {"other": 10**12}}))
+    _submit(house, [*range(100, 100 + _MANY)] * 2)
+    _submit(house, [999] * 2, queue="other")
+    _hold_all(gate)
+    for first in (100, 102, 104):
+        assert _starts(gate, 2) == Counter([999] * 2)
+        assert _starts(gate, 2) == Counter([first, first + 1])
+        _submit(house, [999] * 2, queue="other")
+        _hold_all(gate)

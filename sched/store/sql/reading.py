@@ -20,6 +20,7 @@ from rota.sched.model.states import OUTCOMES, SLEEPING, STATES, is_idle, states_
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check, read_only_check
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
+from rota.sched.store.common.limits.find_turns import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines
 from rota.sched.store.common.overdue import LISTED
 from rota.sched.store.sql import tables as t
@@ -291,6 +292,7 @@ def status(store: Base) -> Steps[StatusView]:
         keep=keep,
         clashes=(yield from store.clashes_now()),
         waiting={queue for (queue,) in (yield Query(waiting))},
+        held=(yield from held_queues(store)),
         limits=(yield from limits_in_use(store)),
         blocked_keys=(yield from blocked_lines(store)),
         stuck_keys=(yield from stuck_lines(store, (yield from heads()), now)),

@@ -5,7 +5,7 @@ from itertools import accumulate
 from pathlib import Path
 
 import pytest
-from rota import Client, RunFailed
+from rota import Call, Client, RunFailed
 
 from tests.integration.conftest import fleet_on
 from tests.integration.workers.together_app import full, hangs, plain, soon, three
@@ -80,6 +80,30 @@ def test_a_cancel_ends_only_its_own_job_and_a_timeout_stops_the_call(fleet):
         with pytest.raises(RunFailed, match="did not end within its timeout"):
             client.wait(job, BOUND)
     assert fleet.notes()[-1][0] == "stopped"
+
+
+def test_a_kill_after_sigterm_is_no_crash_so_the_jobs_share_their_next_call(fleet):
+    fleet.hold.touch()
+    worker = fleet.start("worker", "--drain-timeout", "1h")
+    jobs = fleet.client.submit_many([three.call(text) for text in "abc"])
+    fleet.until("the call", fleet.calls)
+    worker.terminate()
+    fleet.until("its report", lambda: fleet.value("select count(*) from rota.member where stats ? 'draining'"))
+    worker.kill()
+    worker.wait(BOUND)
+    fleet.hold.unlink()
+    fleet.start("worker")
+    assert (results(fleet, jobs), len(fleet.calls())) == (["a!", "b!", "c!"], 2)
+    assert [error["type"] for error in fleet.client.get(jobs[0]).history[0]["errors"]] == ["WorkerStopped"]
+
+
+def test_the_status_says_why_a_worker_cannot_read_the_waiting_jobs(fleet):
+    fleet.start("worker")
+    fleet.client.submit(Call("three", {**three.call("a").args, "colour": "red"}, three.queue))
+    cause = fleet.until("the problem", lambda: fleet.client.status().causes.get("unknown_argument"))
+    assert "handler three" in cause
+    assert "colour" in cause
+    assert "unknown_argument" in fleet.client.status().degraded
 
 
 def test_a_drain_hands_waiting_jobs_back_and_a_kill_loses_none(fleet):

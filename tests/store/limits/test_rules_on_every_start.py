@@ -206,6 +206,25 @@ def test_a_queue_without_workers_gives_its_slots_back_until_it_has_one(place, mo
 
 
 @on_every_store
+def test_the_status_reports_a_queue_without_workers_whose_runs_are_all_held(place):
+    house = place.house
+    gate = _Gate(house, Limit("imports", running=1))
+    gate.change(PauseLimit("imports", None, "me"))
+    house.submit(job := house.job())
+    assert gate.claim() == []
+    report(gate, gate.worker, {"serves": ["other"]})
+
+    def degraded(consumers):
+        report(gate, gate.scheduler, {"queues": {"mail": {"ready": 0, "consumers": consumers, "capped": False}}})
+        return house.run(house.store.status()).degraded
+
+    assert (degraded(1), degraded(0)) == ([], ["no_consumers"])
+    with closing(Client(house.store, "ann")) as client:
+        client.pause(job.id)
+    assert degraded(0) == []
+
+
+@on_every_store
 def test_a_queue_without_workers_gives_a_tenants_slot_to_a_run_that_is_not_first_in_its_line(place, monkeypatch):
     monkeypatch.setattr(shared_queues, "FRESH", timedelta())
     house = place.house

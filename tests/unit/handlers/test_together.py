@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 
 import pytest
-from rota import App, Call, Context, Limit, NoRetry, Retry, Together, UsageError, current_run
+from rota import App, Call, Context, Limit, NoRetry, Retry, RetryAfter, Together, UsageError, current_run
 from rota.testing import Sandbox
 
 THREE = Together(size=3, wait="200ms")
@@ -64,6 +64,33 @@ def test_after_an_error_of_the_whole_call_each_item_is_retried_alone(kind):
         box.advance("1h")
         assert sorted(calls[1:]) == [["a"], ["b"], ["poison"]]
         assert [box.client.get(job).state for job in jobs] == ["succeeded", "dead", "succeeded"]
+
+
+class TooMany(RetryAfter):
+    pass
+
+
+@pytest.mark.parametrize(
+    ("errors", "sizes"),
+    [
+        ([RetryAfter("2s"), TooMany("2s")], [3, 3, 3]),
+        ([ExceptionGroup("tasks", [RetryAfter("2s")])], [3, 3]),
+        ([RetryAfter("2s"), OSError()], [3, 3, 1, 1, 1]),
+        ([OSError(), RetryAfter("0s"), RetryAfter("0s")], [3, 1, 1, 1, 1, 1]),
+    ],
+)
+def test_a_retry_after_keeps_the_items_of_a_call_together(errors, sizes):
+    def index(pages: list[int]) -> None:
+        calls.append(len(pages))
+        if len(calls) <= len(errors):
+            raise errors[len(calls) - 1]
+
+    app, calls = App("search"), []
+    handler = app.handler(together=THREE)(index)
+    with Sandbox(app) as box:
+        jobs = [box.client.submit(handler.call(page)) for page in range(3)]
+        box.advance("1h")
+        assert (calls, {box.client.get(job).state for job in jobs}) == (sizes, {"succeeded"})
 
 
 @pytest.mark.parametrize(

@@ -211,3 +211,21 @@ async def test_a_loop_that_recovers_is_no_longer_reported(monkeypatch):
         heartbeat._ping_loop(1.0)
         heartbeat.beat()
     assert reported == [[], []]
+
+
+async def test_a_drain_is_reported_at_once_and_also_after_a_failed_heartbeat():
+    stats, sent, store = Stats(), [], AnyStore()
+
+    def beat(_member, figures, _watermark):
+        sent.append(figures)
+        if len(sent) == 1:
+            heartbeat.hurry()
+            raise Unreachable("the disk is full")
+
+    store.link = lambda _: BlockingLink(beat=beat)
+    heartbeat = Heartbeat(store, 1, Trust(10**6), stats, beat=10**5, figures=lambda: (stats.to_json(), None))
+    heartbeat.start()
+    stats.set("draining", [])
+    heartbeat.hurry()
+    await heartbeat.lost.wait()
+    assert (sent[0]["draining"], sent[1]) == ([], {"draining": []})

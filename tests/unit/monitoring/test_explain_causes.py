@@ -288,3 +288,29 @@ def test_a_remedy_for_a_declared_schedule_says_that_the_code_has_to_change_too()
         box.run_due()
         (skipped,) = (each for each in box.client.explain("hourly") if each.code == "skipped")
     assert ("--misfire run_all" in skipped.remedy, "its code" in skipped.text) == (True, True)
+
+
+def test_no_attempt_is_promised_to_a_run_that_expires_first(box):
+    job = box.client.submit(fails_once.call(), expires="10m").id
+    box.run_due()
+    (reason,) = box.client.explain(job)
+    assert "It expires at 2030-01-01 00:10:00 UTC, before its next attempt" in reason.text
+    box.client.pause(job)
+    late = replace(box.client.status(), now="2030-01-01T00:11:00.000000Z")
+    assert [each.code for each in explain(box.client.get(job), late, job)] == ["too_late"]
+
+
+@pytest.mark.parametrize(
+    ("row", "end"),
+    [
+        ({}, "a scheduler will take the run back."),
+        ({"losses": 2}, "it will then be dead, unless this one was shutting down."),
+        ({"expires_at": "2029-01-01T00:00:00Z"}, "no attempt may start after 2029-01-01 00:00:00 UTC."),
+    ],
+)
+def test_a_run_whose_worker_is_gone_is_promised_no_further_attempt(box, row, end):
+    job = box.client.submit(fails_once.call()).id
+    box.run_due()
+    view = box.client.get(job)
+    view.runs[0].update({"state": "running", "owner": 999, **row})
+    assert explain(view, box.client.status(), job)[0].text.endswith(end)

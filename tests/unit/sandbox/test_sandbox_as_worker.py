@@ -183,3 +183,12 @@ def test_a_death_is_one_event_of_sentry_whether_or_not_log_records_are_events(le
         fails.call().submit()
         sandbox.run_due()
     assert [event["exception"]["values"][0]["type"] for event in events] == ["ValueError"]
+
+
+def test_a_sandbox_refuses_a_weight_that_a_worker_would_refuse(monkeypatch):
+    desk = App("free", weights={"paid": 20})
+    with pytest.raises(UsageError, match="weight for queue 'paid'"):
+        Sandbox(desk)
+    monkeypatch.setenv("ROTA_QUEUES", "free,paid")
+    with Sandbox(desk) as box:
+        assert box.run_due() == []

@@ -10,7 +10,7 @@ from rota.testing import Sandbox
 def test_runs_that_wait_for_their_turn_keep_their_place_and_take_every_other_start(way, weights):
     app, order = App("shop"), []
     if weights:
-        app.weights = {"shop": 2, "other": 1}
+        app.weights = {"shop": 2}
 
     @app.handler(limit=Limit("one", running=1) if way == "limit" else None)
     def waits() -> None:

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 from rota.workers.processes import worker_processes
 from rota.workers.processes.locks import Locks
-from rota.workers.processes.worker_processes import MOST_RETIRED, State
+from rota.workers.processes.worker_processes import FIRST_START_SECONDS, MOST_RETIRED, START_SECONDS, State
 
 
 class Process:
@@ -16,6 +16,9 @@ class Process:
 
     def poll(self):
         pass
+
+    def kill(self, wait):
+        self.exitcode = -9
 
     def retire(self):
         self.retires = True
@@ -44,6 +47,30 @@ def test_the_pause_grows_while_processes_end_early_and_starts_again_after_a_heal
 
     assert [pause_after(1.0) for _ in range(8)][-1] >= 15.0
     assert pause_after(16.0) <= 0.5
+
+
+def survives(starts, clock, seconds):
+    """Whether a new process whose start takes this long is left alive."""
+    process = starts.watch(Process())
+    clock.now += seconds
+    starts.tend()
+    if process.exitcode is None:
+        process.state = State(started=True)
+        starts.tend()
+        clock.now += 10**6
+        starts.tend()
+    return process.exitcode is None
+
+
+def test_a_process_that_hangs_at_its_start_is_killed_and_the_next_has_twice_the_time(clock):
+    starts = worker_processes._Starts()
+    assert [survives(starts, clock, FIRST_START_SECONDS), survives(starts, clock, 1)] == [False, True]
+    assert [survives(starts, clock, START_SECONDS * n) for n in (1, 2, 3)] == [False, False, True]
+
+
+def test_the_replacement_of_a_process_that_starts_slowly_may_be_slow_too(clock):
+    starts = worker_processes._Starts()
+    assert [survives(starts, clock, seconds) for seconds in (500, 1400, 5000)] == [True, True, False]
 
 
 def outgoing_place():

@@ -127,6 +127,11 @@ def _sections(store: Store) -> Steps[list[_Section]]:
             return sections
 
 
+def held_queues(store: Store) -> Steps[set[str]]:
+    """The queues that have held runs. A paused run is in no queue."""
+    return {queue for section in (yield from _sections(store)) if (queue := queue_in(section.known[0]))}
+
+
 def _after(store: Store, sections: Iterable[_Section], place: str, most: int) -> Steps[list[str]]:
     """The first `most` groups of a line after a place. At the end of the line, the search wraps around."""
     found: list[str] = []

@@ -18,6 +18,7 @@ from rota.sched.model.limits.held import PAUSED_PREFIX
 from rota.sched.model.states import SLEEPING, STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
+from rota.sched.store.common.limits.find_turns import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines
 from rota.sched.store.postgres.create_history_days import ATTACHED, DAY, TABLES
 from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, parameters
@@ -357,6 +358,7 @@ def status(store: Base) -> Steps[StatusView]:
         read_only=read_only,
         clashes=clashes,
         waiting={each.queue for each in alive if each.state != "running" and each.need_worker},
+        held=(yield from held_queues(store)),
         limits=(yield from limits_in_use(store)),
         blocked_keys=(yield from blocked_lines(store)),
         stuck_keys=(yield from stuck_lines(store, (yield from heads()), now)),
