@@ -99,9 +99,9 @@ def test_a_kill_after_sigterm_is_no_crash_so_the_jobs_share_their_next_call(flee
 
 def test_the_status_says_why_a_worker_cannot_read_the_waiting_jobs(fleet):
     fleet.start("worker")
-    fleet.client.submit(Call("three", {**three.call("a").args, "colour": "red"}, three.queue))
+    fleet.client.submit(Call("soon", {**soon.call("a").args, "colour": "red"}, soon.queue))
     cause = fleet.until("the problem", lambda: fleet.client.status().causes.get("unknown_argument"))
-    assert "handler three" in cause
+    assert "handler soon" in cause
     assert "colour" in cause
     assert "unknown_argument" in fleet.client.status().degraded
 

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
-from rota import App, Context, Limit, RetryAfter, Submission, cron, every
+from rota import App, Context, Limit, Retry, RetryAfter, Submission, cron, every
+from rota.cli import common
+from rota.cli.main import app as commands
 from rota.sched.base.durations import shifted
 from rota.sched.base.errors import NotFound, RunFailed, TimedOut
 from rota.sched.base.ids import short
 from rota.sched.client.explain import explain
 from rota.sched.model.limits import PauseLimit, SetLimit
 from rota.testing import Sandbox
+from typer.testing import CliRunner
 
 app = App("pay")
 
@@ -314,3 +318,17 @@ def test_a_run_whose_worker_is_gone_is_promised_no_further_attempt(box, row, end
     view = box.client.get(job)
     view.runs[0].update({"state": "running", "owner": 999, **row})
     assert explain(view, box.client.status(), job)[0].text.endswith(end)
+
+
+def test_commands_promise_no_attempt_to_a_run_that_is_too_late_or_dead(box, monkeypatch):
+    def rota(*words):
+        return CliRunner().invoke(commands, words, catch_exceptions=False).output
+
+    monkeypatch.setattr(common, "client", lambda _: nullcontext(box.client))
+    late = box.client.submit(fails_once.call(), expires="10m").id
+    dead = box.client.submit(fails_once.call(), retry=Retry(attempts=1)).id
+    box.run_due()
+    box.now += timedelta(minutes=11)
+    assert "A scheduler will mark it expired" in rota("retry", late)
+    assert "only a redrive lets it take the signal" in rota("signal", dead, "go", "null")
+    assert box.client.explain(dead)[0].text.endswith("RetryAfter: asked to wait 1h.")

@@ -21,6 +21,7 @@ def last_two(**end):
         ({"died_at": at(8)}, "dead"),
         ({"ended_at": at(8), "outcome": "cancelled"}, "cancelled"),
         ({"retry_at": at(8), "state": "retrying"}, "the next attempt starts"),
+        ({"retry_at": at(9), "expires_at": at(8), "state": "retrying"}, "it expires before its next attempt"),
     ],
 )
 def test_an_error_comes_before_what_it_causes_although_the_store_stamps_it_later(end, text):
