@@ -21,7 +21,7 @@ BENCH_NAME := $(if $(wildcard bench/$(firstword $(BENCH)).py),$(firstword $(BENC
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help python tools programs setup upgrade up down demo chaos replays fuzz crossings handlers test test-rest test-all coverage test-latest test-lowest test-oldest-celery test-newest-postgres test-mysql test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
+.PHONY: help python tools programs setup upgrade up down demo chaos replays fuzz crossings handlers test test-rest test-all coverage test-latest test-lowest test-oldest-celery test-newest-postgres test-mysql test-rabbitmq4 docs release reference screenshots model mutants bench lint view format clean
 
 ##@ Every day
 
@@ -75,10 +75,6 @@ test-all: $(if $(TESTS),,programs) setup ## run the tests of CI, and those that 
 
 coverage: $(if $(TESTS),,programs) setup ## run the tests of CI, and list the source that none reaches in build/coverage
 	@$(FOR_TESTS) -- $(VENV)/python tools/measure_coverage.py $(PARALLEL) $(TESTS)
-
-test-upgrade: setup ## run the previous release's integration tests on this schema, with schedulers and workers of both releases
-	@$(VENV)/python tests/previous.py .rota/previous
-	@ROTA_TEST_NEXT="$(CURDIR)/$(VENV)/rota" $(SERVICES) run -- $(MAKE) -C .rota/previous test TESTS="$(or $(TESTS),tests/integration)"
 
 replays: setup ## run random async handlers on workers that are killed (MINUTES=2 SEED=)
 	@$(VENV)/python tests/chaos/replays.py $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))

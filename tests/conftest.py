@@ -17,7 +17,6 @@ import os
 import re
 import secrets
 import signal
-import subprocess
 from collections.abc import Callable, Generator, Iterator
 from contextlib import AbstractContextManager, closing
 from functools import cache
@@ -48,8 +47,6 @@ from tests.waiting import BOUND
 
 ROOT = Path(__file__).resolve().parent.parent
 ASYNC_BOUND = 300.0  # seconds after which an `async def` test counts as hung
-NEXT = os.environ.get("ROTA_TEST_NEXT")
-"""The program `rota` of the next release, whose `make test-upgrade` runs these tests on its schema and with its members."""
 
 
 # Every run tries the same examples. A slow example only shows that the machine is slow.
@@ -233,8 +230,6 @@ def migrate_with_roles(url: str, shared: str | None = None) -> None:
     owner = trust.as_role("owner", url)
     with contextlib.closing(open_store(owner)) as store:
         store.migrate()
-    if NEXT:
-        subprocess.run([NEXT, "migrate", "--store", owner], check=True)
     grant_rights(url)
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import signal
-import zlib
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -15,7 +14,7 @@ import pytest
 from rota import Client
 
 from tests import forks, trust
-from tests.conftest import BOUND, NEXT
+from tests.conftest import BOUND
 from tests.forks import ROTA
 from tests.store.conftest import house  # noqa: F401 - a fixture
 from tests.waiting import read_log, until
@@ -78,21 +77,10 @@ class Fleet:
     def start(self, kind: str, *options: str) -> forks.Process:
         path, env = self.logs / f"{kind}-{len(self.members)}.log", self.env_of(kind)
         with path.open("wb") as log:
-            member = self.launcher.start([*self._program_of(kind), kind, *options], env, log, log)
+            member = self.launcher.start([*self.program, kind, *options], env, log, log)
         self.members.append(member)
         self._log_paths[member.pid] = path
         return member
-
-    def _program_of(self, kind: str) -> tuple[str, ...]:
-        """Under `make test-upgrade`, the members of each kind alternate between this release and the next.
-
-        The first scheduler and the first worker differ. The name of the test decides which of them is newer.
-        """
-        if not (NEXT and self._documented and self.program == (ROTA,)):
-            return self.program
-        test = zlib.crc32(os.environ["PYTEST_CURRENT_TEST"].rpartition(" ")[0].encode())
-        earlier = sum(kind in member.args for member in self.members)
-        return (NEXT,) if (test + earlier + (kind == "worker")) % 2 else self.program
 
     def log_of(self, member: forks.Process) -> str:
         """The log of a member."""

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import pika
 import psycopg
 import pytest
-from rota import Call, Client, __version__
+from rota import Call, Client
 from rota.cli.commands import doctor as doctor_command
 from rota.cli.commands.doctor import examine
 from rota.sched.broker.messages import PROBE
@@ -25,7 +25,7 @@ from rota.sched.store.postgres.versions import LATEST
 from rota.sched.store.values import NewMember
 from rota.sched.timing.zones import zone_source
 
-from tests.conftest import ALARMS, BOUND, NEXT, low_on
+from tests.conftest import ALARMS, BOUND, low_on
 from tests.field.broker import channel
 from tests.field.test_dead_letters import set_policy
 from tests.waiting import until
@@ -185,7 +185,6 @@ def test_an_alarm_of_the_broker_is_named(store_url, node, node_url, resource):
     assert alarm.text.startswith(f"RabbitMQ has a {resource} alarm")
 
 
-@pytest.mark.skipif(bool(NEXT), reason="members of the previous release report neither")
 def test_members_report_their_zone_rules_and_clocks(fleet):
     fleet.until("both clocks", lambda: len(fleet.doctor()[1]["clock"]["figures"]) == 3)
     assert list(fleet.doctor()[1]["zones"]["figures"].values()) == [zone_source().iana] * 3
@@ -231,10 +230,6 @@ def test_doctor_finds_each_of_twelve_seeded_faults_and_nothing_else(fleet, monke
     def healthy(after):
         fleet.until(f"a healthy stack after {after}, not {problems()}", lambda: not problems())
 
-    if NEXT:  # members of two releases are one of the twelve faults
-        fleet.until("both members", lambda: fleet.value("select count(*) from rota.member") == 2)
-        assert "members" in problems()
-        fleet.db.execute("update rota.member set version = %s", [__version__])
     # The administrator of the tests is named like Rota's schema, which is a fault of its own.
     fleet.db.execute(f"alter database {fleet.db.info.dbname} set search_path = public")
     healthy("its start")

@@ -1,4 +1,4 @@
-"""Upgrades (docs/guides/upgrading.md): from 0.3.0 with a stop, from the previous release without, and to a simulated next one."""
+"""Upgrades (docs/guides/upgrading.md): from 0.3.0 and from the previous release with a stop, and to a simulated next one."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from contextlib import contextmanager
 import psycopg
 import pytest
 from app import app
-from rota import Client, Refused, __version__
+from rota import Client, Refused
 from rota.sched.store.postgres import versions as schema
 
 from tests import forks, previous, trust
@@ -26,7 +26,6 @@ HANDLERS = {"effect": {}, "aeffect": {}, "flaky_effect": {"times": 1}}
 SUCCEEDED = """
 select count(*) from rota.history h join rota.member m on m.id = h.owner where m.pid = %s and h.outcome = 'succeeded'
 """
-LIVE_VERSIONS = "select array_agg(version order by version) from rota.member where state = 'live'"
 TABLES = """
 select array_agg(oid::regclass::text) from pg_class
 where relnamespace = 'rota'::regnamespace and relkind in ('r', 'p') and not relispartition
@@ -136,46 +135,17 @@ def stop(member):
     assert member.wait(BOUND) == 0
 
 
-def test_released_migrations_are_unchanged_and_members_of_the_previous_release_accept_the_later_ones(previous_release):
-    old, new = migrations(previous_release), migrations(ROOT)
-    assert [name for name in old if new.get(name) != old[name]] == []
-    later = {
-        name for name in new.keys() - old.keys() if name[:4] not in {"0506", "0507"}
-    }  # these continue the series of 0.5.0
-    assert {schema.series(name) for name in later} <= {schema.series(max(old)) + 1}
-    assert max(old)[:4] >= schema.STOP
-
-
-def test_migrations_before_the_stop_are_unchanged_and_members_of_that_release_refuse_the_later_ones(old_release):
-    old, new = migrations(old_release), migrations(ROOT)
+@pytest.mark.parametrize("release", ["old_release", "previous_release"])
+def test_released_migrations_are_unchanged_and_their_members_refuse_the_later_ones(release, request):
+    old, new = migrations(request.getfixturevalue(release)), migrations(ROOT)
     assert [name for name in old if new.get(name) != old[name]] == []
     assert min(schema.series(name) for name in new.keys() - old.keys()) == schema.series(max(old)) + 2
 
 
-def test_each_job_has_one_effect_while_members_of_the_previous_release_are_replaced_one_by_one(previous_fleet):
-    """In this order, each scheduler serves workers of both releases, alone and next to the other scheduler."""
-    fleet = previous_fleet
-    old_scheduler, first_worker, last_worker = start(fleet, ("scheduler", "worker", "worker"))
-    (old_version,) = set(fleet.value(LIVE_VERSIONS))
-    assert old_version != __version__
-    fleet.rota("submit", "noop", "--every", "1s", "--name", "tick")
-    with traffic(fleet):
-        until_busy(fleet, first_worker, last_worker)
-        fleet.program = (ROTA,)
-        assert migrate(fleet.program, fleet.store) == schema.LATEST
-        workers = [first_worker, last_worker]
-        for kind, old in (("worker", first_worker), ("scheduler", old_scheduler), ("worker", last_worker)):
-            (new,) = start(fleet, [kind])
-            until_busy(fleet, *workers, runs=3)
-            stop(old)
-            workers = [new if worker is old else worker for worker in workers]
-            until_busy(fleet, *workers)
-    assert fleet.value(LIVE_VERSIONS) == [__version__] * 3
-    assert [member for member in fleet.members if "rejected a statement" in fleet.log_of(member)] == []
-
-
-def test_each_job_has_one_effect_through_an_upgrade_with_a_stop(old_fleet):
-    fleet, old_program = old_fleet, old_fleet.program
+@pytest.mark.parametrize("release", ["old_fleet", "previous_fleet"])
+def test_each_job_has_one_effect_through_an_upgrade_with_a_stop(release, request):
+    fleet = request.getfixturevalue(release)
+    old_program = fleet.program
     members = _, old_worker = start(fleet)
     fleet.rota("submit", "noop", "--every", "1s", "--name", "tick")
     with traffic(fleet):
