@@ -542,9 +542,10 @@ def test_a_cancelled_batch_stops_growing_unless_another_job_needs_the_member(bat
     second = batches.submit(batches.id_of("a"))
     batches.client.cancel(first)
     batches.add("a", "b")
+    assert batches.start() == ["b"]
     batches.client.cancel(second)
     batches.add("a", "c", needs=[_call("d")])
-    assert batches.start() == ["b"]
+    assert batches.start() == []
     assert sorted(batches.states(first)) == ["cancelled", "running", "running"]
 
 

@@ -15,7 +15,7 @@ def live_clean_ups(store: Any, ids: Collection[str]) -> Steps[dict[str, str]]:
 
     A run ends in the transaction that stores its clean-up. So check that the jobs have ended first, and call this afterwards.
     """
-    found = {}
+    found: dict[str, str] = {}
     for some in batched(sorted(ids), PORTION, strict=False):
         ended = yield from store.rows("history", Filter(jobs=[*some], limit=2 * PORTION))  # a schedule has many runs
         if owners := {clean_up_id(row): row["job_id"] for row in ended if row["outcome"] in OUTCOMES}:
