@@ -179,6 +179,6 @@ def test_many_hosts_can_migrate_at_once(new_url, released):
         Released(url).migrate()
     stores = [SqlStore(url) for _ in range(4)]
     with ThreadPoolExecutor(len(stores)) as threads:
-        assert set(threads.map(SqlStore.migrate, stores)) == {"5"}
+        assert set(threads.map(SqlStore.migrate, stores)) == {str(t.VERSION)}
     found = rows(stores[0])
     assert [len(found[f"rota_{name}"]) for name in ("store", "number", "access", "migration")] == [1, 1, 1, 1]

@@ -169,7 +169,7 @@ def test_a_pause_says_what_happens_to_the_members(box):
     assert len(rota("members", job, "--deep", "--state", "paused").splitlines()) == 3
     assert "resumed; 3 members resumed" in rota("resume", job)
     rota("pause", next(iter(box.client.members(job))).job_id)
-    assert f"1 member stays paused: `rota resume {short(job)} --members`" in rota("resume", job)
+    assert f"3 members stay paused: `rota resume {short(job)} --members`" in rota("resume", job)
     assert "jobs that you name" in rota("resume", "--queue", "shop", "--members", code=2)
     rota("resume", job, "--members")
     assert ran(box) == ["part", "part", "report", "report"]
