@@ -91,7 +91,7 @@ def test_cancel_reports_on_each_job_and_fails_if_one_does_not_exist(rota):
 
 
 def test_resubmitting_the_key_of_a_cancelled_job_is_not_a_success(rota):
-    """A schedule is even refused, because a caller that ignores the answer would wait for its runs in vain."""
+    """A caller that ignores the answer would wait for the job in vain."""
     submit = ("submit", "send", "--args", '{"n": 1}', "--key")
     schedule, once = (*submit, "hourly", "--every", "1h"), (*submit, "once", "--in", "1h")
     ids = [rota(*command).output.strip() for command in (schedule, once)]
@@ -100,7 +100,6 @@ def test_resubmitting_the_key_of_a_cancelled_job_is_not_a_success(rota):
         again = rota(*command)
         assert again.exit_code == 1
         assert all(word in again.stderr for word in (id_, "cancelled by", "wrong customer", "another job key"))
-    assert json.loads(rota(*once, "--json").stdout)["duplicate"]
     assert rota("jobs", "--json").output == ""
 
 

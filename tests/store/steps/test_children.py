@@ -1052,6 +1052,7 @@ def test_the_earlier_of_a_child_and_a_sleep_wins_however_late_the_parent_resumes
     job = shop.submit(flow)
     settle(shop)
     shop.client.pause(job)
+    shop.client.resume(next(iter(shop.client.members(job))).job_id)
     for _ in range(3):
         settle(shop, 70)
     shop.client.resume(job)
