@@ -94,11 +94,15 @@ def test_a_key_is_shared_with_the_client(client, db):
     assert submit(db, args={"n": 1}, key="other") != job
 
 
-def test_a_key_holds_beyond_its_days_until_its_job_has_ended(client, db, house):
+def test_a_key_holds_until_seven_days_after_its_job_has_ended(client, db, house):
     job = submit(db, key="k", after="30 days")
     house.bed.pass_time(8 * 86_400)
     assert submit(db, key="k", after="30 days") == job
     client.cancel(job)
+    house.bed.pass_time(6 * 86_400)
+    with pytest.raises(psycopg.errors.UniqueViolation, match="which was cancelled"):
+        submit(db, key="k", after="30 days")
+    house.bed.pass_time(86_401)
     assert submit(db, key="k", after="30 days") != job
 
 
