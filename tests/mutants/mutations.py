@@ -1012,7 +1012,7 @@ MUTATIONS = (
         (
             Edit(
                 "sched/store/sql/housekeeping.py",
-                "there = {(job_id, None) for job_id in (yield from living(jobs))}",
+                "there = {(job_id, None) for job_id in (yield from keeping_keys(jobs, now))}",
                 "there = set()",
             ),
         ),
@@ -1197,7 +1197,7 @@ MUTATIONS = (
     Mutation(
         "retry-repeats-a-submit",
         0,
-        (Edit(RECEIPTS, "if kept[key] != each}", "if False}"),),
+        (Edit(RECEIPTS, "if kept[key] not in {each, _REFUSED}}", "if False}"),),
         (REPEATED + "test_each_attempt_gets_the_same_jobs_and_two_equal_submits_make_two",),
     ),
     Mutation(

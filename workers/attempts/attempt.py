@@ -328,7 +328,7 @@ class Attempt:
             return None
         dead = str(self.run.key) if policy.dead_handler == self.run.handler else policy.dead
         tenant = tenant if app and app.inherit_tenant else None
-        inherited = Inheritance(tenant, policy.meta, dead, policy.dead_handler, policy.after_cancel)
+        inherited = Inheritance(tenant, policy.meta, dead, policy.dead_handler, policy.after_cancel, policy.after_alert)
         return inherited if any(inherited) else None
 
     @property

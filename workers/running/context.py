@@ -384,7 +384,8 @@ class RunContext:
         self._note_submit(connection)
         self._note_effect(connection)
         self._note_successors(jobs)
-        calls = {job.id: call_of(job) for job in jobs if not in_block and needs_receipt(job)}
+        hosted = attempt.handler.hosted
+        calls = {job.id: call_of(job) for job in jobs if not in_block and needs_receipt(job, hosted=hosted)}
         with self._numbered(store, calls) as receipts:
 
             def request(batch: Sequence[NewJob], **how: bool) -> Transaction[list[JobRef]]:

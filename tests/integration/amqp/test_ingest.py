@@ -208,6 +208,21 @@ async def test_a_repeated_submit_of_a_cancelled_job_reports_the_cancel(store, st
     assert (again["job_id"], again["duplicate"], "cancelled by" in again["cancelled"]) == (job_id, True, True)
 
 
+async def test_only_a_copy_of_its_command_gets_the_cancelled_job_of_a_key(store, store_url, broker_url, service):
+    async with scheduler(store_url, broker_url):
+
+        async def publish(message_id):
+            service.publish(submit(when={"after": 3600}, key="k"), message_id=message_id)
+            return (await answer(service))[1]
+
+        job_id = (await publish("first"))["job_id"]
+        service.publish({"id": job_id}, kind="job.cancel")
+        assert (await answer(service))[1]["job"]
+        again, refused = await publish("first"), await publish("second")
+    assert (again["job_id"], again["duplicate"], "cancelled by" in again["cancelled"]) == (job_id, True, True)
+    assert (refused["error"]["code"], "will not run" in refused["error"]["message"]) == ("conflict", True)
+
+
 async def test_a_handler_name_that_two_apps_share_needs_the_apps_name(store, store_url, broker_url, service):
     with contextlib.closing(store.link("test")) as link:
         link.run(store.announce([HandlerRow("send", "billing", "bills", SCHEMA)], []))
