@@ -1,7 +1,9 @@
-"""Hides the keys of this process, and the secret arguments of its attempts, in logs and errors."""
+"""Hides the keys of this process, and the secret arguments of its attempts, in the texts that Rota stores or exports."""
 
 import json
+from collections.abc import Iterable
 from contextlib import suppress
+from typing import Any
 from urllib.parse import quote, quote_plus
 
 from rota.sched.base import sealing
@@ -20,7 +22,15 @@ class KnownSecrets:
         for token in sealing.tokens(args):
             with suppress(UsageError):  # without the key, the handler gets no secret
                 found |= _spellings(sealing.decrypt(token))
-        _in_use[id(self)] = found
+        _in_use[id(self)] = self._spellings = found
+
+    def hidden(self, value: Any) -> Any:
+        """Returns a JSON value without these secrets. Those of other attempts stay, because they would garble its data."""
+        if isinstance(value, dict):
+            return {self.hidden(key): self.hidden(each) for key, each in value.items()}
+        if isinstance(value, list):
+            return [*map(self.hidden, value)]
+        return _without([self._spellings], value) if isinstance(value, str) else value
 
     def __del__(self, in_use: dict[int, set[str]] = _in_use) -> None:
         in_use.pop(id(self), None)
@@ -36,7 +46,10 @@ def _spellings(secret: str) -> set[str]:
 def hide(text: str) -> str:
     if not ((keys := sealing.setting()) or _in_use):
         return text
-    known = [{key.strip() for key in keys.split(",")}, *list(_in_use.values())]
+    return _without([{key.strip() for key in keys.split(",")}, *list(_in_use.values())], text)
+
+
+def _without(known: Iterable[set[str]], text: str) -> str:
     found = [each for group in known for each in group if len(each) >= _SHORTEST and each in text]
     for secret in sorted(found, key=len, reverse=True):  # one may contain another
         text = text.replace(secret, "***")

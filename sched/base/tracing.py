@@ -10,17 +10,21 @@ Each attempt is a span in that trace, with the attributes of OpenTelemetry's con
 
 import os
 import re
+import traceback
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from typing import Any
 
 from rota.sched.base.imported import imported
+lazy from rota.sched.base.masks import mask_text
 
 _PARENT = re.compile(r"00-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})")
 _ENTRY = re.compile(r"[a-z0-9][a-z0-9_*/@-]{0,255}=[ -+\--<>-~]{1,256}")
 _MOST_ENTRIES, _LONG_ENTRY, _LONGEST_STATE = 32, 128, 512
 """The limits that W3C Trace Context names for a `tracestate`."""
+_LONGEST_TEXT = 100_000
+"""The most characters of an error's message or traceback in a span. It limits the time that the masks take."""
 _PROCESS = {"messaging.system": "rota", "messaging.operation.name": "process", "messaging.operation.type": "process"}
 
 
@@ -126,8 +130,10 @@ def span(
             **attributes,
         },
         links=links,
+        record_exception=False,
+        set_status_on_exception=False,
     )
-    return _without_errors_for(signals, started)
+    return _with_outcome(signals, started)
 
 
 def _opted_in() -> bool:
@@ -140,19 +146,27 @@ def _opted_in() -> bool:
 
 
 @contextmanager
-def _without_errors_for(
-    signals: tuple[type[BaseException], ...], started: AbstractContextManager[Any]
-) -> Iterator[object]:
+def _with_outcome(signals: tuple[type[BaseException], ...], started: AbstractContextManager[Any]) -> Iterator[object]:
     with started as recording:
         try:
             yield recording
         except signals as error:
-            signal = error
             recording.set_attribute("rota.signal", next(each.__name__ for each in signals if isinstance(error, each)))
-        except Exception as error:
-            kind = type(error)
-            recording.set_attribute("error.type", f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins."))
             raise
-        else:
-            return
-    raise signal  # raised outside the span, which would otherwise record it as an error
+        except Exception as error:
+            if recording.is_recording():
+                _record(recording, error)
+            raise
+
+
+def _record(recording: Any, error: Exception) -> None:
+    """Records an error as OpenTelemetry would, but without secrets."""
+    api, kind = _api(), type(error)
+    name = f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins.")
+    described = traceback.TracebackException.from_exception(error)  # works even if the error's `__str__` raises
+    message, stack = (mask_text(each[:_LONGEST_TEXT]) for each in (str(described), "".join(described.format())))
+    recording.set_attribute("error.type", name)
+    recording.add_event(
+        "exception", {"exception.type": name, "exception.message": message, "exception.stacktrace": stack}
+    )
+    recording.set_status(api.Status(api.StatusCode.ERROR, f"{kind.__name__}: {message}"))

@@ -1,8 +1,8 @@
 """Parks messages that Rota cannot use in the queue `rota.parked`, lists them, and replays them.
 
 Rota parks a copy of the message, with the reason and the original queue in headers. The broker itself parks two kinds
-of messages: delayed messages whose queue does not exist when their delay ends, and commands with an unknown routing
-key. These have no such headers, but their exchange and routing key show where they came from.
+of messages: delayed messages whose queue does not exist when their delay ends, and commands that it cannot route to
+the schedulers. These have no such headers, but their exchange and routing key show where they came from.
 """
 
 import asyncio
@@ -43,6 +43,8 @@ The copy cannot keep the original's `user_id`, because RabbitMQ requires `user_i
 """
 SIZE_HEADER = "x-rota-size"
 """The size of the original in bytes, if the copy was truncated."""
+HIDDEN_HEADER = "x-rota-hidden"
+"""Marks a copy that has `***` in place of its secrets."""
 
 REMEDY = (
     "`rota parked list` shows them. `rota parked replay` sends them again once the cause is fixed, `rota parked drop` removes "
@@ -51,10 +53,14 @@ REMEDY = (
 """The advice about parked messages."""
 
 
-def park(publisher: Publisher, consumer: Consumer, delivery: Delivery, reason: str) -> None:
+def park(
+    publisher: Publisher, consumer: Consumer, delivery: Delivery, reason: str, hidden: bytes | None = None
+) -> None:
     """Moves a delivery to `rota.parked`. Acknowledges it as soon as the broker has confirmed the copy.
 
     Without a confirm, the delivery returns to its queue after a second.
+
+    hidden: the body without its secrets, if it has any.
     """
     # The reason may quote arguments, which do not belong in logs.
     log.error("parked a message from %s: `rota parked list` shows the reason", delivery.queue)
@@ -65,7 +71,7 @@ def park(publisher: Publisher, consumer: Consumer, delivery: Delivery, reason: s
         else:  # the pause prevents a storm of redeliveries
             asyncio.get_running_loop().call_later(1.0, consumer.nack, delivery)
 
-    publisher.publish(_copy(delivery, reason, publisher.login), settle)
+    publisher.publish(_copy(delivery, reason, publisher.login, hidden), settle)
 
 
 def sender(properties: Properties, login: str) -> str | None:
@@ -92,7 +98,7 @@ def _again(exchange: str, key: str, body: bytes, old: Properties, headers: Mappi
     return Outgoing(exchange, key, body, old.message_id or "", headers=headers, **properties)
 
 
-def _copy(delivery: Delivery, reason: str, login: str) -> Outgoing:
+def _copy(delivery: Delivery, reason: str, login: str, hidden: bytes | None) -> Outgoing:
     old, text = delivery.properties, reason.encode("utf-8", "backslashreplace").decode()
     headers: dict[str, str | int] = {
         ERROR_HEADER: text if len(text) <= 500 else text[:499] + "…",
@@ -103,7 +109,9 @@ def _copy(delivery: Delivery, reason: str, login: str) -> Outgoing:
         headers[USER_HEADER] = user or ""
     if len(delivery.body) > (kept := body_limit()):  # Rota would refuse a longer body anyway
         headers[SIZE_HEADER] = len(delivery.body)
-    return _again(PARKED, "", delivery.body[:kept], old, headers)
+    if hidden is not None:
+        headers[HIDDEN_HEADER] = 1
+    return _again(PARKED, "", (hidden or delivery.body)[:kept], old, headers)
 
 
 def newest_death(headers: Mapping[str, Any] | None) -> Mapping[str, Any]:
@@ -228,6 +236,8 @@ async def replay(publisher: Publisher, message: Parked) -> None:
     Raises Refused if this is not possible, and Unreachable if the outcome is unknown.
     """
     got, queue = message.got, message.queue
+    if HIDDEN_HEADER in (got.properties.headers or {}):
+        raise Refused("Rota has removed its plain secrets: the sender has to encrypt them, and publish it again")
     if message.size > len(got.body):
         raise Refused(
             f"only the first {len(got.body)} of its {message.size} bytes were kept: the sender has to publish it again"

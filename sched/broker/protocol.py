@@ -117,6 +117,20 @@ class Probing(Protocol):
         """Publishes a message of the type PROBE, which expires at once. Only a queue that works confirms it."""
 
 
+@runtime_checkable
+class Ordering(Protocol):
+    """An optional interface of a consumer, to receive the messages of a queue in their order, however many processes want them."""
+
+    async def consume_alone(self, queue: str, prefetch: int, on_message: OnMessage) -> None:
+        """Like `Consumer.consume`, but waits in the background while another process consumes the queue or holds its messages.
+
+        `nack` and `cancel` would let later messages overtake, so use `hand_over` and `close` instead.
+        """
+
+    def hand_over(self, delivery: Delivery) -> None:
+        """Ends the epoch of a delivery, so that all deliveries return in their order, and lets another process go first."""
+
+
 class Publisher(Link, Protocol):
     """A connection that publishes messages."""
 

@@ -2,7 +2,7 @@
 
     rota.jobs ──direct──> rota.q.<queue> ──dead letters──> rota.dead (fanout) ──> rota.dead
                                ^
-    rota.delay.v1.17 ──> rungs ──> rota.delay.v1.due ──(unbound)──> rota.parked (fanout) ──> rota.parked
+    rota.delay.v1.17 ──> rungs ──> rota.delay.v1.due ──(unbound)──> rota.parked (fanout) ──> rota.stray ──> rota.parked
 
 The **delay ladder** holds a message for a number of seconds. Rung k is a queue whose messages all expire after 2**k seconds, so
 no message waits behind one with a longer delay. The routing key contains the delay as 18 binary digits, followed by the queue's
@@ -38,7 +38,7 @@ DEAD = "rota.dead"
 PARKED = "rota.parked"
 SUBMIT = "rota.submit"
 STRAY = "rota.stray"
-"""Gives the schedulers a copy of each command that RabbitMQ parks for its unknown routing key, so that they can answer it."""
+"""Passes a command with an unknown routing key to the schedulers, which answer it, and all else to the queue `rota.parked`."""
 EVENTS = "rota.events"
 CONTROL = "rota.control"
 
@@ -103,7 +103,17 @@ class Binding:
     to_exchange: bool = False
 
 
-Topology = tuple[Exchange | Queue | Binding, ...]
+@dataclass(frozen=True, slots=True)
+class Unbinding:
+    """A binding of an earlier release, from exchange `source` to the queue `target`. To declare it is to remove it."""
+
+    source: str
+    target: str
+    key: str = ""
+
+
+Part = Exchange | Queue | Binding | Unbinding
+Topology = tuple[Part, ...]
 """Exchanges, queues and bindings, in the order in which to declare them."""
 
 
@@ -225,10 +235,12 @@ def shared_topology() -> Topology:
         Queue(DEAD, _quorum()),
         Queue(COMMAND_QUEUE, _quorum(x_overflow="reject-publish")),
         *(Queue(rung(k), _dead_lettering(rung(k - 1) if k else DELAY_DUE, x_message_ttl=1000 * 2**k)) for k in order),
-        Binding(PARKED, PARKED),
         Binding(PARKED, STRAY, to_exchange=True),
-        # Rota itself parks with the empty key, and the keys of the delay ladder are longer.
         *(Binding(STRAY, COMMAND_QUEUE, key) for key in ("*", "*.*", "*.*.*")),
+        # Rota itself parks with the empty key, and the keys of the delay ladder are long. A command with a known key
+        # comes this way only while its queue is missing or not bound.
+        *(Binding(STRAY, PARKED, key) for key in ("", "*.*.*.*.#", *COMMANDS)),
+        Unbinding(PARKED, PARKED),
         Binding(DEAD, DEAD),
         *(binding for k in order for binding in _rung_bindings(k)),
         *entrance(),

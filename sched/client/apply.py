@@ -15,6 +15,7 @@ from rota.sched.client import plans
 from rota.sched.model import request as requests
 from rota.sched.model.declared_schedules import Applied as Applied  # noqa: PLC0414 - programs import it from here
 from rota.sched.store.common.apply import apply_schedules
+from rota.sched.store.common.calls_by_name import unchecked, with_seals
 from rota.sched.store.transaction import Steps, Transaction
 lazy from rota.sched.client.plans import Plan
 lazy from rota.sched.model.job import NewJob
@@ -53,7 +54,8 @@ def applying(store: Store, app: AnyApp, by: str, *, prune: bool | None, dry_run:
         done = []
         for own in app.apps:
             jobs = [_job(own, name) for name in own.schedules]
-            found = yield from apply_schedules(store, own.name, jobs, by, prune=prune is not False)
+            sealed = yield from with_seals(store, jobs, unchecked(jobs))
+            found = yield from apply_schedules(store, own.name, sealed, by, prune=prune is not False)
             removed = [each.name for each in found if each.what == "removed"]
             if removed and not prune and all(each.built_in for each in own.schedules.values()):
                 raise Refused(

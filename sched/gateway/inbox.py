@@ -5,20 +5,23 @@ While an inbox works on a batch, new messages collect for the next one. It ackno
 - If the store is unreachable, the inbox keeps the batch and retries. It returns the batch to the queue before the
   broker's ack timeout expires.
 - If the broker's channel closes, the inbox drops the batch, because the broker delivers the messages again.
+- An *ordered* inbox is the only consumer of its queue. It returns a batch by handing the whole queue over to another
+  scheduler, so that no later message overtakes.
 """
 
 import asyncio
 import logging
+import math
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Iterable
 from contextlib import suppress
 from typing import Any, ClassVar
 
 from rota.sched.base.errors import RotaError, Unreachable
 from rota.sched.broker import parked
 from rota.sched.broker.messages import Delivery, Outgoing, Publish
-from rota.sched.broker.protocol import MOST_HELD, Consumer, Publisher
+from rota.sched.broker.protocol import MOST_HELD, Consumer, Ordering, Publisher
 from rota.sched.member.lifecycle import Backoff
 lazy from rota.sched.store.protocol import AsyncLink, Store
 lazy from rota.sched.store.transaction import Transaction
@@ -33,6 +36,8 @@ Two inboxes share a connection, so each gets half of the unacknowledged deliveri
 """
 STOP_SECONDS = 10.0
 """The longest time that `stop` waits for the current batch."""
+HAND_OVER_SECONDS = 15.0
+"""An ordered inbox hands its queue over if it cannot reach the store for this long, because another scheduler may."""
 
 
 class Void(RotaError):  # noqa: N818 - not an error
@@ -50,6 +55,7 @@ class Inbox(ABC):
     """
 
     queue: ClassVar[str]
+    ordered: ClassVar[bool] = False
 
     def __init__(
         self, store: Store, link: AsyncLink, consumer: Consumer, publisher: Publisher, *, longest_hold: float
@@ -57,6 +63,7 @@ class Inbox(ABC):
         self._store = store
         self._link = link
         self._consumer = consumer
+        self._ordering = consumer if self.ordered and isinstance(consumer, Ordering) else None
         self._publisher = publisher
         self._longest_hold = longest_hold
         self.received = 0
@@ -75,11 +82,14 @@ class Inbox(ABC):
     async def start(self) -> None:
         """Starts to consume as soon as the consumer is up."""
         self._task = asyncio.create_task(self._run(), name=f"inbox {self.queue}")
-        await self._consumer.consume(self.queue, BATCH, self._receive)
+        await (self._ordering.consume_alone if self._ordering else self._consumer.consume)(
+            self.queue, BATCH, self._receive
+        )
 
     async def stop(self) -> None:
         """Stops within STOP_SECONDS. Unsettled messages return to the queue when the consumer closes."""
-        await self._consumer.cancel(self.queue)
+        if not self._ordering:
+            await self._consumer.cancel(self.queue)
         idle = asyncio.create_task(self._busy.acquire())  # also prevents new batches
         tasks: list[asyncio.Task[Any]] = [idle, *self._side]
         end = time.monotonic() + STOP_SECONDS
@@ -113,6 +123,8 @@ class Inbox(ABC):
         long. Raises all errors of the store except Unreachable.
         """
         backoff, repeated = Backoff(), False
+        end = time.monotonic() + (HAND_OVER_SECONDS if self._ordering else math.inf)
+        self._check_epoch(delivery)
         while True:
             try:
                 chosen = again if repeated and again else txn
@@ -125,11 +137,16 @@ class Inbox(ABC):
                 repeated = True
             await self._pause(backoff, delivery)
             # Half of `longest_hold`, because the deliveries may already have waited as long for the previous batch.
-            if time.monotonic() - self._began > self._longest_hold / 2:
+            if time.monotonic() > min(end, self._began + self._longest_hold / 2):
                 raise Void("the store has been unreachable for too long")
 
-    def park(self, delivery: Delivery, reason: str) -> None:
-        parked.park(self._publisher, self._consumer, delivery, reason)
+    def park(self, delivery: Delivery, reason: str, hidden: bytes | None = None) -> None:
+        parked.park(self._publisher, self._consumer, delivery, reason, hidden)
+
+    def give_back(self, deliveries: Iterable[Delivery]) -> None:
+        """Returns deliveries to the queue, except those that are already settled."""
+        for delivery in deliveries:
+            (self._ordering.hand_over if self._ordering else self._consumer.nack)(delivery)
 
     async def answer(self, message: Outgoing, delivery: Delivery) -> bool:
         """Publishes the answer to a delivery. Returns False if the sender's queue does not exist or rejects the answer."""
@@ -140,6 +157,9 @@ class Inbox(ABC):
 
     async def _pause(self, backoff: Backoff, delivery: Delivery) -> None:
         await asyncio.sleep(backoff.pause())
+        self._check_epoch(delivery)
+
+    def _check_epoch(self, delivery: Delivery) -> None:
         if delivery.epoch != self._consumer.epoch:
             raise Void("the channel has closed, so the broker will deliver the messages again")
 
@@ -167,5 +187,4 @@ class Inbox(ABC):
             await asyncio.sleep(1.0)  # prevents a storm of redeliveries
         else:
             return
-        for delivery in batch:
-            self._consumer.nack(delivery)  # ignores deliveries that are already settled
+        self.give_back(batch)

@@ -1,5 +1,7 @@
 """Receives the commands that services publish to `rota.submit`, and carries them out.
 
+One scheduler at a time takes the commands, in the order of their queue. The others stand by.
+
 Successive submits of a batch are stored with one statement. But a job with `needs`, the jobs that it waits for, has a
 transaction of its own. A message is acknowledged only after the store's commit. If a submit, signal, update,
 redrive or trigger is delivered again, its idempotency key prevents a second effect.
@@ -8,7 +10,8 @@ Jobs with the same *order key* run in the order of their submits. So a submit lo
 a command may have to wait for a user's open transaction that has submitted a job with that key.
 
 A failed command does not affect the others. Its sender gets the reason as the answer. Without a usable `reply_to`, the
-command is *parked*: it moves to a queue in which an operator can inspect and replay it (`rota parked`).
+command is *parked*: it moves to a queue in which an operator can inspect and replay it (`rota parked`). The
+parked copy has no plain secrets.
 """
 
 import asyncio
@@ -28,10 +31,12 @@ from rota.sched.gateway import answers, commands
 from rota.sched.gateway.commands import SubmitCommand
 from rota.sched.gateway.inbox import Inbox, Locked, Void
 from rota.sched.gateway.notices import with_recipients
+from rota.sched.gateway.plain_secrets import without_secrets
 from rota.sched.store.common.submit import submit_jobs
 lazy from rota.sched.broker.messages import Delivery, Outgoing
 lazy from rota.sched.client.plans import Plan
 lazy from rota.sched.model.job import NewJob
+lazy from rota.sched.model.names import HandlerRow
 lazy from rota.sched.store.values import Recipient
 
 log = logging.getLogger(__name__)
@@ -49,18 +54,21 @@ class _Submit(NamedTuple):
 class Ingest(Inbox):
     """Consumes commands in a scheduler process."""
 
-    queue = COMMAND_QUEUE
+    queue, ordered = COMMAND_QUEUE, True
+    _handlers: Mapping[str, HandlerRow] | None = None
+    """All handlers, once a command of the current batch had to be parked."""
 
     async def flush(self, batch: list[Delivery]) -> None:
         """Carries out a batch in its order: successive submits in one statement, up to 16 MiB, and the other commands one by one."""
         user_warnings.outlet.set(user_warnings.log_once)
+        self._handlers = None
         submits: list[tuple[Delivery, SubmitCommand]] = []
         size = 0
         for delivery in batch:
             await asyncio.sleep(0)  # lets the event loop dispatch runs in between
-            if (key := delivery.routing_key) and key not in COMMANDS:  # RabbitMQ has already parked a copy
-                error = UsageError(f"routing key {key!r} is not a command: use one of {', '.join(COMMANDS)}")
-                self._settle(delivery, answers.refused(error))
+            if (key := delivery.routing_key) and key not in COMMANDS:
+                remedy = f"use one of {', '.join(COMMANDS)}"
+                self._refuse(delivery, UsageError(f"routing key {key!r} is not a command: {remedy}"))
                 continue
             size += len(delivery.body)
             # Store the earlier submits first, because another command may refer to their jobs.
@@ -152,9 +160,11 @@ class Ingest(Inbox):
                     waiting.popleft()
                 else:
                     await asyncio.sleep(LOCKED_SECONDS)
+        except Exception:
+            self.give_back(each.delivery for each in waiting)
+            raise
         finally:
-            for each in self._locked_out.pop(order_key):
-                self._consumer.nack(each.delivery)
+            del self._locked_out[order_key]
 
     @cached_property
     def _locked_out(self) -> dict[str, deque[_Submit]]:
@@ -223,5 +233,17 @@ class Ingest(Inbox):
         """Sends an answer. Parks a rejected command if its sender cannot get the reason, so that an operator can correct it."""
         if (message is not None and await self.answer(message, delivery)) or not refusal:
             self._consumer.ack(delivery)
-        else:
-            self.park(delivery, refusal)
+            return
+        try:
+            async with self._parking:
+                if (known := self._handlers) is None:
+                    known = self._handlers = await self.patiently(self._store.handlers(None), delivery)
+                self.park(delivery, refusal, without_secrets(delivery.body, known))
+        except Exception:
+            self.give_back([delivery])
+            raise
+
+    @cached_property
+    def _parking(self) -> asyncio.Lock:
+        """Lets refused commands share one look-up of the handlers, and keeps their order."""
+        return asyncio.Lock()

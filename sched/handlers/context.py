@@ -346,7 +346,7 @@ class Context(Protocol):
 
         Args:
             fraction: the part of the work that is done, from 0 to 1.
-            note: a short text for people.
+            note: a short text for people. Rota masks its secrets, as in a log.
         """
 
     def emit(self, value: Any) -> None:
@@ -356,7 +356,7 @@ class Context(Protocol):
         value. If a step or an attempt runs again, readers forget the values that it has emitted since its checkpoint.
 
         A value can have 1 MiB of JSON, and a stream a million values and 64 MiB. Beyond that, and for a value that is not JSON,
-        this raises NoRetry.
+        this raises NoRetry. A run whose stream is full is dead, even if it catches that. The job's secret arguments become `***`.
         """
 
     def checkpoint(self, value: Any) -> None:

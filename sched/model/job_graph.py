@@ -62,12 +62,15 @@ class JobGraph:
         members = tuple(self._members(items, depth, {"tenant": job.tenant} if "tenant" in own else {}))
         if not members:
             return job
-        kind = "end" if regardless else "success"
-        job = job._replace(needs=members, policy=replace(job.policy, needs=kind))
-        if not job.request:
-            return job
-        digest = _digest([unstamped(job.request), kind, *map(self._hash, members)])
-        return job._replace(request=stamped(digest, (each.args for each in job.family)))
+        job = job._replace(needs=members, policy=replace(job.policy, needs="end" if regardless else "success"))
+        return job._replace(request=self.with_members(job.request, job)) if job.request else job
+
+    def with_members(self, request: str, job: NewJob) -> str:
+        """Returns the whole request hash of a job, from its hash without members."""
+        if not job.needs:
+            return request
+        digest = _digest([unstamped(request), job.policy.needs, *map(self._hash, job.needs)])
+        return stamped(digest, (each.args for each in job.family))
 
     def _members(self, items: Sequence[object], depth: int, defaults: Options) -> Iterator[NewJob | str]:
         for n, item in enumerate(items):

@@ -144,7 +144,7 @@ def test_exchanges_and_queues_are_declared_before_their_bindings():
         if isinstance(thing, Binding):
             assert (Exchange, thing.source) in declared
             assert (Exchange if thing.to_exchange else Queue, thing.target) in declared
-        else:
+        elif not isinstance(thing, topology.Unbinding):
             declared.add((type(thing), thing.name))
 
 

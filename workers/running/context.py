@@ -19,6 +19,7 @@ from typing import Any, Unpack
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.ids import new_job_id
+from rota.sched.base.masks import mask_text
 from rota.sched.base.storable import clean
 from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.client import default
@@ -47,7 +48,7 @@ from rota.workers.commits.transaction import (
 from rota.workers.running import call_handler
 from rota.workers.running.repeats import Repeats, call_of, needs_receipt
 from rota.workers.running.shared_calls import SharedCall
-from rota.workers.running.stream import Stream
+from rota.workers.running.stream import Stream, StreamFullError
 from rota.workers.running.stream_writer import StreamWriter
 from rota.workers.runtime.forks import running_loop
 from rota.workers.steps import log, step_calls, step_retries, step_waits
@@ -513,7 +514,8 @@ class RunContext:
             raise UsageError(f"progress {quoted(fraction)} is not from 0 to 1")
         if not isinstance(note, str):
             raise UsageError(f"the note of ctx.progress is {quoted(note)}: give text")
-        report = {"fraction": round(float(fraction), 4), "note": clean(note)[:REASON_LIMIT]}
+        shown = note and clean(mask_text(note[: 16 * REASON_LIMIT]))[:REASON_LIMIT]
+        report = {"fraction": round(float(fraction), 4), "note": shown}
         self._attempt.progress = self._progress = json.dumps(report)
         if self._own_steps:
             self._own_steps.progress = self._progress
@@ -531,7 +533,11 @@ class RunContext:
             stream = self._new_stream()
             with TURN:
                 attempt.stream = attempt.stream or stream
-        attempt.stream.emit(self._attempt, value)
+        try:
+            attempt.stream.emit(self._attempt, value)
+        except StreamFullError as error:  # a handler that caught it would succeed with values missing
+            self._steps.refuse(error)
+            raise
 
     def _new_stream(self) -> Stream:
         with TURN:

@@ -23,7 +23,10 @@ log = logging.getLogger("rota.workers.pipeline")  # users configure this name
 
 
 class IsolatedError(Exception):
-    """Replaces, in a log record, the exception that an isolated handler's process raised. Its note is the original traceback."""
+    """Replaces, in a log record, the exception that an isolated handler's process raised, or one that quotes a secret.
+
+    Its note is the original traceback.
+    """
 
 
 def in_run(attempt: Attempt, write: Callable[..., None], *args: Any) -> None:
@@ -48,11 +51,14 @@ def log_attempt(attempt: Attempt, end: End) -> None:
 
 
 def log_death(attempt: Attempt, end: End, error: BaseException | None) -> None:
-    """Logs a dead run as an error. Tools such as Sentry get the exception, and formatters get its traceback without secrets."""
+    """Logs a dead run as an error. Tools such as Sentry get the exception, and formatters get its traceback without secrets.
+
+    If the exception quotes a secret argument, those tools get a stand-in.
+    """
     if not log.isEnabledFor(logging.ERROR) or (attempt.handler.hosted and attempt.started):  # its host has logged it
         return
     stored = json.loads(end.error or "{}")
-    if error is not None:
+    if error is not None and not _quotes_secret(attempt, error):
         short = STACK in vars(error) or "step" in stored
         text = mask_text((traceback_of(error) if short else "".join(traceback.format_exception(error)))[-16_000:])
     else:
@@ -65,6 +71,13 @@ def log_death(attempt: Attempt, end: End, error: BaseException | None) -> None:
     record = log.makeRecord(log.name, logging.ERROR, path, line, message, values, raised, function)
     record.exc_text = text.rstrip()
     in_run(attempt, sentry_scopes.log_death, partial(log.handle, record), error)
+
+
+def _quotes_secret(attempt: Attempt, error: BaseException) -> bool:
+    if not attempt.secrets:
+        return False
+    text = "".join(traceback.format_exception(error))
+    return bool(attempt.secrets.hidden(text) != text)
 
 
 def where_thread(ident: int, below: CodeType) -> TracebackType | None:

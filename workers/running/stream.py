@@ -25,6 +25,13 @@ _WHAT = "the value of ctx.emit"
 _dumps = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
 
 
+class StreamFullError(NoRetry):
+    """The stream takes no further value. The run is dead, even if its handler catches this."""
+
+
+StreamFullError.__name__ = NoRetry.__name__  # the name that users know
+
+
 class _Waiter(NamedTuple):
     position: int
     unless_locked: bool
@@ -68,6 +75,8 @@ class Stream:
     def emit(self, own: Attempt, value: Any) -> None:
         """Adds a value of the handler or of a step, unless nothing can commit for that source any more."""
         source, (text, size) = own.step or HANDLER, _as_text(value)
+        if secrets := self.attempt.secrets:
+            text, size = _as_text(secrets.hidden(value))
         with self._lock:
             if self._closed or own.over or own.completed or own.lost or own.halt:
                 return
@@ -75,7 +84,7 @@ class Stream:
                 return
             if self._values >= MOST_VALUES or self._size + size > STREAM_LIMIT:
                 limit = f"{MOST_VALUES} values" if self._values >= MOST_VALUES else f"{STREAM_LIMIT} bytes"
-                raise NoRetry(
+                raise StreamFullError(
                     f"the run's stream has reached its limit of {limit}: continue in a new job, with ctx.follow"
                 )
             self._values, self._size = self._values + 1, self._size + size

@@ -18,6 +18,7 @@ from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.errors import NotFound, Refused, ResultLost, Superseded, UsageError
 from rota.sched.handlers.exceptions import CallTimedOut, ChildFailed, NoRetry, UnknownArgument
+from rota.sched.handlers.secret_places import sealed
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, Outcome, fingerprints, outcomes_of, places
 from rota.sched.model.job import Call as HandlerCall
@@ -145,7 +146,7 @@ def _resolved(steps: Steps, call: Call, children: Sequence[Submission]) -> Work[
 
     def resolved(child: Submission) -> Submission:
         row = unambiguous(child.call.handler, known.get(child.call.handler))
-        check_args(row.schema, json.loads(stored_text(child.call.args)), row.name)
+        check_args(row.schema, sealed(row.schema, json.loads(stored_text(child.call.args))), row.name)
         return Submission(HandlerCall(row.name, child.call.args, row.queue), child.when, **child.options)
 
     by_name = (each.call.handler in names and each.call.queue is None for each in children)

@@ -92,7 +92,9 @@ async def _queue_checks(link: Link, queues: list[str], unneeded: Collection[str]
         depth = await link.passive(name)
         if depth and depth.messages:
             text = f"{count_text(depth.messages, 'message is', 'messages are')} waiting for a scheduler"
-            yield Check(name, "warning", text, "check that a scheduler is running")
+            taken = name == COMMAND_QUEUE and depth.consumers
+            busy = "schedulers wait while the queue has a consumer: if this lasts, check `rabbitmqctl list_consumers` and its log"
+            yield Check(name, "warning", text, busy if taken else "check that a scheduler is running")
     depth = await link.passive(PARKED)
     if depth and depth.messages:
         yield Check(PARKED, "warning", await _parked(link, depth.messages), parked.REMEDY)

@@ -206,7 +206,7 @@ async def test_subscribers_receive_the_messages_of_an_exchange(pair: Pair) -> No
 @_pair
 async def test_commands_reach_their_queue_and_others_are_parked(pair: Pair) -> None:
     commands, parked = await pair.collect(COMMAND_QUEUE), await pair.collect(PARKED)
-    for key in ("job.submit", "job.explode.at.once"):  # RabbitMQ copies a shorter one to the schedulers
+    for key in ("job.submit", "job.explode.at.once"):  # RabbitMQ passes a shorter one to the schedulers
         await pair.publisher.send(Outgoing(SUBMIT, key, key.encode(), key))
     await until(lambda: commands and parked)
     assert (bodies(commands), bodies(parked)) == (["job.submit"], ["job.explode.at.once"])

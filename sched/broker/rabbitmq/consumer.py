@@ -8,18 +8,22 @@ Brokers limit the consumers per channel, so a connection may have several channe
 
 If the server cancels a consumer, the link connects again. That happens after the ack timeout of RabbitMQ 4.3, or if the queue is
 deleted. Without the new connection, a late ack would revive a consumer on 4.3 that pika no longer knows.
+
+A queue whose order matters has one consumer at a time (`consume_alone`). A quorum queue counts a consumer until its
+messages are settled or back in the queue, where they keep their order. So the others wait until that count is zero.
 """
 
 import asyncio
 import contextlib
 import logging
 import math
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from rota.sched.base.errors import Unreachable, UsageError
-from rota.sched.broker.messages import Delivery
+from rota.sched.broker.messages import Delivery, Depth
 from rota.sched.broker.protocol import MOST_HELD, OnMessage, OnUp
 from rota.sched.broker.rabbitmq import limits
 from rota.sched.broker.rabbitmq.acks import AckWindow
@@ -33,6 +37,8 @@ log = logging.getLogger(__name__)
 
 PER_CHANNEL = 10
 """The most consumers on one channel, until an error from the broker reveals its actual limit."""
+TURN_SECONDS = 0.5
+"""The time between two checks whether a queue of `consume_alone` has become free."""
 _BOUND = {"x-max-length": 10_000}
 _TAGS = 2**48
 """`Delivery.tag` is the channel's number times this, plus the broker's tag, so it is unique across channels."""
@@ -67,6 +73,7 @@ class _Queue(NamedTuple):
     prefetch: int
     on_message: OnMessage
     priority: int = 0
+    alone: bool = False
 
 
 class Consumer(BrokerLink):
@@ -92,6 +99,8 @@ class Consumer(BrokerLink):
         self._most_held = math.inf
         self._flushing = False
         self._changing = asyncio.Lock()
+        self._standing_by: asyncio.Task[None] | None = None
+        self._yields_until = 0.0
 
     @property
     def held(self) -> int:
@@ -107,9 +116,29 @@ class Consumer(BrokerLink):
 
         Raises UsageError if the queue is already being consumed.
         """
+        await self._add(queue, _Queue(prefetch, on_message))
+
+    async def consume_alone(self, queue: str, prefetch: int, on_message: OnMessage) -> None:
+        await self._add(queue, _Queue(prefetch, on_message, alone=True))
+        self._standing_by = self._standing_by or asyncio.create_task(self._stand_by(), name=f"{self.name} stands by")
+
+    def hand_over(self, delivery: Delivery) -> None:
+        if channel := self._channel_of(delivery):
+            self._flush()
+            self._yields_until = time.monotonic() + 3 * TURN_SECONDS
+            self._channels, self.epoch = [], self.epoch + 1
+            channel.calls.wire.end(f"it has handed {delivery.queue} over")
+
+    async def close(self) -> None:
+        if task := self._standing_by:
+            task.cancel()
+            await asyncio.wait([task])
+        await super().close()
+
+    async def _add(self, queue: str, wanted: _Queue) -> None:
         if queue in self._queues:
             raise UsageError(f"{queue!r} is already being consumed: cancel it first")
-        self._queues[queue] = _Queue(prefetch, on_message)
+        self._queues[queue] = wanted
         await self._begin(queue)
 
     async def resize(self, queue: str, prefetch: int, *, priority: int = 0) -> None:
@@ -155,10 +184,15 @@ class Consumer(BrokerLink):
 
         RabbitMQ 3.10 can lose the consumer of a queue that was deleted and immediately declared again, and never
         recovers by itself.
+
+        It also connects again if a queue of `consume_alone` has a second consumer, as it can after a network partition.
         """
         async with self._changing:
             for queue in list(self._tags):
                 (depth,) = await self.depths([queue])
+                if depth and depth.consumers > 1 and queue in self._queues and self._queues[queue].alone:
+                    self._give_up(self.wire, f"{queue} has a second consumer")
+                    return
                 if depth is None or not depth.messages or any(each.window.has(queue) for each in self._channels):
                     self._passed_over.discard(queue)
                 elif depth.consumers and queue not in self._passed_over:
@@ -254,7 +288,7 @@ class Consumer(BrokerLink):
         If the broker limits unacknowledged deliveries, the queues share half of the limit. The other half is reserved
         for the open deliveries of consumers that `resize` has replaced.
         """
-        prefetch, _, priority = self._queues[queue]
+        prefetch, _, priority, _ = self._queues[queue]
         return int(max(1, min(prefetch, self._most_held / 2 / len(self._queues)))), priority
 
     def _detach(self) -> None:
@@ -274,25 +308,49 @@ class Consumer(BrokerLink):
                 if self._channels and limits.reached(error):  # pika refuses a channel beyond `channel_max` by itself
                     self._channels[0].calls.wire.end(str(error))
 
+    async def _stand_by(self) -> None:
+        while True:
+            await asyncio.sleep(TURN_SECONDS)
+            for queue in [name for name, each in self._queues.items() if each.alone and name not in self._tags]:
+                try:
+                    await self._begin(queue)
+                except Exception:
+                    log.exception("cannot begin to consume %s", queue)
+
     async def _start(self, queue: str) -> None:
         async with self._changing:  # `basic_qos` applies to the next consumer that starts on the channel
             if queue not in self._queues or queue in self._tags or (self._declarer and queue in self._declarer.refused):
                 return
-            on_message, terms = self._queues[queue].on_message, self._terms(queue)
-            channel = await self._free_channel()
-            calls, (prefetch, priority) = channel.calls, terms
-            if channel not in self._channels:
-                return  # the epoch has ended, and the next one starts this consumer
-            self._begun += 1  # a new tag each time, because an old consumer may still have open deliveries
-            tag = f"{self.name}.{self._begun}.{queue}"[-255:]
-            self._tags[queue] = _Begun(channel, tag, terms)
-            channel.consumers += 1
-            await calls.call(calls.raw.basic_qos, prefetch_count=prefetch)
-            receive = self._receiver(channel, queue, on_message)
-            arguments = {"x-priority": priority} if priority else None
-            await calls.call(
-                calls.raw.basic_consume, queue=queue, on_message_callback=receive, consumer_tag=tag, arguments=arguments
-            )
+            await (self._start_if_free if self._queues[queue].alone else self._consume)(queue)
+
+    async def _start_if_free(self, queue: str) -> None:
+        """A lock keeps two processes from both finding the queue free. It comes second, because RabbitMQ logs each refusal."""
+        if time.monotonic() < self._yields_until:
+            return
+        async with self._declare() as declarer:
+            if _is_free(await declarer.depth(queue)) and await declarer.lock(lock := f"{queue}:reader"):
+                try:
+                    if _is_free(await declarer.depth(queue)) and queue in self._queues:
+                        await self._consume(queue)
+                finally:
+                    await declarer.unlock(lock)
+
+    async def _consume(self, queue: str) -> None:
+        on_message, terms = self._queues[queue].on_message, self._terms(queue)
+        channel = await self._free_channel()
+        calls, (prefetch, priority) = channel.calls, terms
+        if channel not in self._channels:
+            return  # the epoch has ended, and the next one starts this consumer
+        self._begun += 1  # a new tag each time, because an old consumer may still have open deliveries
+        tag = f"{self.name}.{self._begun}.{queue}"[-255:]
+        self._tags[queue] = _Begun(channel, tag, terms)
+        channel.consumers += 1
+        await calls.call(calls.raw.basic_qos, prefetch_count=prefetch)
+        receive = self._receiver(channel, queue, on_message)
+        arguments = {"x-priority": priority} if priority else None
+        await calls.call(
+            calls.raw.basic_consume, queue=queue, on_message_callback=receive, consumer_tag=tag, arguments=arguments
+        )
 
     async def _stop(self, queue: str) -> None:
         async with self._changing:
@@ -363,6 +421,11 @@ class Consumer(BrokerLink):
             if self._store is not None:
                 with contextlib.suppress(limits.LimitReached):  # the consumer also works without the mark
                     await claim(declarer, self.address, self._store)
+
+
+def _is_free(depth: Depth | None) -> bool:
+    """A missing queue counts as free: the attempt to consume it ends the epoch, and the next one declares it."""
+    return depth is None or (depth.known and not depth.consumers)
 
 
 async def _bind(calls: Calls, subscription: _Subscription) -> None:

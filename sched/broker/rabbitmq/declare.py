@@ -11,13 +11,14 @@ rejects one, the declarer repeats them one by one to find out which.
 
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
 from rota.sched.base.errors import Unreachable
 from rota.sched.broker.messages import Depth
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
 from rota.sched.broker.rabbitmq.limits import QUEUES, reached
-from rota.sched.broker.topology import Binding, Exchange, Queue, Topology
+from rota.sched.broker.topology import Binding, Exchange, Part, Queue, Topology, Unbinding
 lazy from rota.sched.broker.rabbitmq.connection import Wire
 
 SILENT_SECONDS = 0.2
@@ -55,7 +56,7 @@ class Declarer:
         except ChannelGone:
             return list(dict.fromkeys(filter(None, [await self._declare_one(thing) for thing in topology])))
         for thing in topology:
-            if not isinstance(thing, Binding):
+            if isinstance(thing, Exchange | Queue):
                 self.refused.pop(thing.name, None)
         return []
 
@@ -93,7 +94,22 @@ class Declarer:
             await self._call("queue_delete", {"queue": queue})
         return unused
 
-    async def _declare_one(self, thing: Exchange | Queue | Binding) -> str | None:
+    async def lock(self, name: str) -> bool:
+        """Takes a lock, which is an exclusive queue. Returns False if another connection has it. Raises Unreachable.
+
+        If a limit or the user's rights forbid that queue, the caller goes on without it.
+        """
+        try:
+            await self._call("queue_declare", {"queue": name, "exclusive": True})
+        except ChannelGone as gone:
+            return gone.reply_code != 405
+        return True
+
+    async def unlock(self, name: str) -> None:
+        with suppress(ChannelGone):
+            await self._call("queue_delete", {"queue": name})
+
+    async def _declare_one(self, thing: Part) -> str | None:
         """Declares one object, and stops at the first request that fails."""
         for request in _requests(thing):
             if difference := await self._declare(*request):
@@ -140,7 +156,7 @@ class Declarer:
         return self._calls
 
 
-def _requests(thing: Exchange | Queue | Binding) -> Iterator[tuple[str, dict[str, Any]]]:
+def _requests(thing: Part) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yields the names of pika's methods for an object, with their arguments."""
     match thing:
         case Exchange(name, kind, arguments):
@@ -152,3 +168,5 @@ def _requests(thing: Exchange | Queue | Binding) -> Iterator[tuple[str, dict[str
             yield "exchange_bind", {"destination": target, "source": source, "routing_key": key}
         case Binding(source, target, key):
             yield "queue_bind", {"queue": target, "exchange": source, "routing_key": key}
+        case Unbinding(source, target, key):
+            yield "queue_unbind", {"queue": target, "exchange": source, "routing_key": key}

@@ -7,6 +7,7 @@ from typing import Any
 
 from rota.sched.base.errors import Refused
 from rota.sched.base.sizes import LARGE, divided, weight
+from rota.sched.store.common.calls_by_name import unchecked, with_seals
 from rota.sched.store.common.older_members import FEATURES, refuse_new_features
 from rota.sched.store.common.order import reserve_places
 from rota.sched.store.transaction import Query, Steps, Transaction
@@ -28,6 +29,21 @@ def submit_jobs(
     the idempotency keys and the names of schedules, each sorted. A submit that needs several statements therefore locks
     all its idempotency keys in advance.
     """
+    submit = partial(_submit, store, repeated=repeated, own_transaction=own_transaction)
+    as_given = submit(jobs)
+    if not (by_name := unchecked(jobs)):
+        return as_given
+
+    def steps() -> Steps[list[JobRef | Refused]]:
+        sealed = yield from with_seals(store, jobs, by_name)
+        return (yield from (as_given if sealed is jobs else submit(sealed)).steps())
+
+    return as_given.with_steps(steps)
+
+
+def _submit(
+    store: Store, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
+) -> Transaction[list[JobRef | Refused]]:
     if any(job.signal for job in jobs):
         return _with_signals(store, jobs, repeated=repeated, own_transaction=own_transaction)
     how, ordered = {"repeated": repeated, "own_transaction": own_transaction}, _names_in_order(jobs)
@@ -62,7 +78,7 @@ def submit_jobs(
 
 def submit_one(store: Store, job: NewJob, /, **how: bool) -> Steps[JobRef | Refused]:
     """Stores a job without its signal."""
-    return (yield from submit_jobs(store, [job._replace(signal=None)], **how).steps())[0]
+    return (yield from _submit(store, [job._replace(signal=None)], **how).steps())[0]
 
 
 def _with_signals(store: Store, jobs: Sequence[NewJob], **how: bool) -> Transaction[list[JobRef | Refused]]:

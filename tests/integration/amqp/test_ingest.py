@@ -1,5 +1,6 @@
 """Commands over AMQP: a service without Rota's code publishes them, and a scheduler executes them."""
 
+import asyncio
 import contextlib
 import json
 from urllib.parse import urlsplit
@@ -7,12 +8,16 @@ from urllib.parse import urlsplit
 import pika
 import psycopg
 import pytest
-from rota.sched.base.errors import Unreachable
+from pydantic import SecretStr
+from rota import App
+from rota.sched.base.errors import Refused, Unreachable
 from rota.sched.base.ids import new_job_id
 from rota.sched.base.sizes import ARGS_LIMIT
+from rota.sched.broker.parked import parked as parked_messages
+from rota.sched.broker.parked import replay
 from rota.sched.broker.rabbitmq import Consumer, Publisher
 from rota.sched.broker.work import encode
-from rota.sched.gateway import commands
+from rota.sched.gateway import commands, inbox
 from rota.sched.gateway.commands import BODY_LIMIT
 from rota.sched.gateway.ingest import Ingest
 from rota.sched.model.job import Call
@@ -318,6 +323,118 @@ async def test_an_invalid_command_whose_reply_queue_is_gone_is_parked(store, sto
         assert (await parked(service))[0].reply_to == "amq.gen-gone"
 
 
+@pytest.mark.parametrize("declared_by", ["this release", "0.7.0"])
+async def test_an_unknown_routing_key_is_answered_or_parked_but_not_both(
+    store, store_url, broker_url, service, declared_by
+):
+    if declared_by == "0.7.0":
+        service.channel.queue_bind("rota.parked", "rota.parked", "")
+    async with scheduler(store_url, broker_url):
+        service.publish({}, kind="job.list", message_id="answered")
+        assert "'job.list' is not a command" in (await answer(service))[1]["error"]["message"]
+        service.publish({}, kind="job.list", message_id="unanswered", reply=False)
+        left, _ = await parked(service)
+        assert (left.message_id, "is not a command" in left.headers["x-rota-error"]) == ("unanswered", True)
+        assert service.get("rota.parked") is None
+
+
+@pytest.mark.parametrize(
+    ("kind", "command"),
+    [
+        ("job.submit", lambda text: {"handler": "log_in", "args": {"phrase": text}}),
+        ("job.submit", lambda text: {"handler": "crm.log_in", "args": {"phrase": text}, "when": 7}),
+        ("job.submit", lambda text: submit(needs=["k", {"handler": "log_in", "args": {"phrase": text}}])),
+        ("job.sumbit", lambda text: {"handler": "log_in", "args": {"phrase": text}}),
+        ("job.update", lambda text: {"id": "nightly", "arg": {"phrase": text}}),
+        ("job.redrive", lambda text: {"id": "nightly", "args": {"phrase": text, "n": "stays"}}),
+    ],
+    ids=["plain", "other fault", "member", "routing key", "update", "redrive"],
+)
+async def test_a_parked_command_has_no_plain_secret_and_cannot_be_replayed(
+    store, store_url, broker_url, service, kind, command
+):
+    @App("crm").handler
+    def log_in(phrase: SecretStr): ...
+
+    with contextlib.closing(store.link("test")) as link:
+        link.run(store.announce([HandlerRow("log_in", "crm", "crm", log_in.schema)], []))
+    async with scheduler(store_url, broker_url) as (ingest, _, consumer):
+        service.publish(command("correct horse"), kind=kind, message_id="m1", reply=False)
+        await until_async(lambda: ingest.received and not consumer.held, "the parking")
+        ((message, _),) = [each async for each in parked_messages(ingest._publisher)]
+        assert (json.loads(message.text), "correct horse" in message.reason) == (command("***"), False)
+        with pytest.raises(Refused, match="has to encrypt them"):
+            await replay(ingest._publisher, message)
+
+
+def line_of(store_url):
+    line = "select args ->> 'to' from rota.job join rota.order_place on job_id = id order by position"
+    return [to for (to,) in rows(store_url, line)]
+
+
+def publish_line(service, numbers):
+    for n in numbers:
+        service.publish(submit(f"{n:03}", order_key="line"), message_id=f"m{n}", reply=False)
+
+
+async def test_one_scheduler_at_a_time_takes_the_commands(store, store_url, broker_url, service):
+    async with contextlib.AsyncExitStack() as first_stack:
+        first, _, _ = await first_stack.enter_async_context(scheduler(store_url, broker_url))
+        async with scheduler(store_url, broker_url) as (second, _, _):
+            publish_line(service, range(50))
+            await until_async(lambda: len(line_of(store_url)) == 50, "the first half")
+            assert (first.received, second.received) == (50, 0)
+            publish_line(service, range(50, 100))
+            await first_stack.aclose()
+            await until_async(lambda: len(line_of(store_url)) == 100, "the second half")
+    assert line_of(store_url) == sorted(line_of(store_url))
+
+
+async def test_schedulers_that_start_together_do_not_share_the_commands(store, store_url, broker_url, service):
+    async with contextlib.AsyncExitStack() as stack:
+        await asyncio.gather(*(stack.enter_async_context(scheduler(store_url, broker_url)) for _ in range(4)))
+        assert service.channel.queue_declare("rota.commands", passive=True).method.consumer_count <= 1
+        service.publish(submit(), message_id="m1")
+        assert (await answer(service))[1]["ok"]
+
+
+async def test_a_scheduler_that_cannot_reach_the_store_hands_the_commands_over_in_their_order(
+    store, store_url, broker_url, service, monkeypatch
+):
+    class FailsOnce:
+        """A link that fails for the first batch, and works for the commands that wait behind it."""
+
+        link, failed = store.async_link("commands"), False
+        close = link.close
+
+        async def run(self, txn):
+            if self.failed:
+                return await self.link.run(txn)
+            await until_async(lambda: consumer.held == 60, "the later commands")
+            self.failed = True
+            raise Unreachable("down")
+
+    monkeypatch.setattr(inbox, "HAND_OVER_SECONDS", 0.0)
+    async with scheduler(store_url, broker_url, FailsOnce()) as (first, _, consumer), scheduler(store_url, broker_url):
+        publish_line(service, range(1))
+        await until_async(lambda: first.received, "the first batch")
+        publish_line(service, range(1, 60))
+        await until_async(lambda: len(line_of(store_url)) == 60, "all jobs")
+    assert line_of(store_url) == sorted(line_of(store_url))
+
+
+async def test_a_scheduler_steps_back_from_commands_that_have_a_second_consumer(store, store_url, broker_url, service):
+    async with scheduler(store_url, broker_url) as (_, _, consumer):
+        epoch, other = consumer.epoch, service.connection.channel()
+        other.basic_consume("rota.commands", lambda *_: None)
+        await consumer.check()
+        await until_async(lambda: consumer.epoch > epoch and consumer.up, "another connection")
+        assert other.queue_declare("rota.commands", passive=True).method.consumer_count == 1
+        other.close()
+        service.publish(submit(), message_id="m1")
+        assert (await answer(service))[1]["ok"]
+
+
 async def test_a_command_over_the_size_limit_is_rejected_without_being_parsed(store, store_url, broker_url, service):
     async with scheduler(store_url, broker_url):
         service.publish(b"x" * (BODY_LIMIT + 1), message_id="m1")
@@ -483,16 +600,19 @@ async def test_commands_wait_for_an_unreachable_store_and_are_stored_once(store,
     assert rows(store_url, "select count(*) from rota.job") == [(1,)]
 
 
-async def test_commands_return_to_their_queue_during_a_long_outage_of_the_store(store, store_url, broker_url, service):
+async def test_commands_return_to_their_queue_during_a_long_outage_of_the_store(
+    store, store_url, broker_url, service, monkeypatch, caplog
+):
     """Otherwise, the broker would close the channel, because it limits how long a delivery may stay unacked."""
+    monkeypatch.setattr("rota.sched.broker.rabbitmq.consumer.TURN_SECONDS", 0.05)
     link = Flaky(store.async_link("flaky"))
     link.failures = ["before"] * 8
-    async with scheduler(store_url, broker_url, link, longest_hold=0.4) as (ingest, _, consumer):
-        epoch = consumer.epoch
+    async with scheduler(store_url, broker_url, link, longest_hold=0.4) as (ingest, _, _):
         service.publish(submit(), message_id="m1")
         assert (await answer(service))[1]["ok"]
         assert ingest.received > 2
-        assert consumer.epoch == epoch
+        ends = {each.partition(" is down: ")[2] for each in caplog.messages if " is down: " in each}
+        assert ends == {"it has handed rota.commands over"}
     assert rows(store_url, "select count(*) from rota.job") == [(1,)]
 
 

@@ -302,6 +302,26 @@ def test_a_stream_has_limits_which_count_no_failed_try(shop, monkeypatch):
 
 
 @on(POSTGRES)
+@pytest.mark.parametrize("where", ["handler", "step", "async"])
+def test_a_run_whose_stream_is_full_is_dead_even_if_it_catches_the_error(shop, monkeypatch, where):
+    def flood(ctx):
+        for _ in range(3):
+            with suppress(Exception):
+                ctx.emit("x" * 15)
+
+    def catches(ctx: Context):
+        ctx.step("flood", flood, ctx) if where == "step" else flood(ctx)
+
+    async def catches_async(ctx: Context):
+        flood(ctx)
+
+    monkeypatch.setattr(stream_module, "STREAM_LIMIT", 40)
+    job = shop.submit(catches_async if where == "async" else catches, handler=TWICE)
+    assert (shop.run(), later(shop, job)) == (["dead"], ["x" * 15] * 2)
+    assert "limit of 40 bytes" in shop.client.get(job).dead[0]["reason"]
+
+
+@on(POSTGRES)
 def test_a_thousand_readers_share_one_connection_through_an_outage_and_their_own_cancels(shop):
     def speaks(ctx: Context):
         ctx.emit("one")

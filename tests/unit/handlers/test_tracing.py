@@ -9,6 +9,7 @@ from opentelemetry import propagate, trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from pydantic import SecretStr
 from rota import App, Cancel, Context, DeadRun, Retry, Snooze, after, every
 from rota.sched.base import tracing
 from rota.sched.model import request
@@ -48,6 +49,25 @@ def test_each_attempt_is_a_span_in_the_trace_of_the_submit():
     assert {each.parent.span_id for each in spans} == {root.get_span_context().span_id}
     assert sorted(each.attributes["rota.attempt"] for each in spans) == [1, 1, 2]
     assert next(each for each in spans if each.name == "fails").events[0].name == "exception"
+
+
+def test_a_span_has_its_error_without_secrets():
+    app = App("traced")
+
+    @app.handler(retry=Retry(attempts=1))
+    def quotes(phrase: SecretStr) -> None:
+        raise PermissionError(f"{phrase.get_secret_value()} is wrong") from OSError(url)
+
+    url = "postgresql://ada:hunter2@db/shop"
+    with Sandbox(app) as sandbox:
+        sandbox.client.submit(quotes.call("correct horse"))
+        sandbox.run_due()
+    (span,) = [each for each in EXPORTER.get_finished_spans() if each.name == "quotes"]
+    (event,) = span.events
+    assert (span.status.is_ok, span.status.description) == (False, "PermissionError: *** is wrong")
+    assert event.attributes["exception.message"] == "*** is wrong"
+    assert "OSError: postgresql://ada:***@db/shop" in event.attributes["exception.stacktrace"]
+    assert "correct horse" not in span.to_json()
 
 
 def test_a_trace_is_no_part_of_the_request():

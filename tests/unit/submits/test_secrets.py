@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import logging
+import traceback
 from dataclasses import dataclass
 from datetime import date
 from typing import Annotated, Any
@@ -12,11 +13,26 @@ from typing import Annotated, Any
 import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 from pydantic import BaseModel, ConfigDict, Field, RootModel, SecretBytes, SecretStr, field_serializer
-from rota import App, Call, Client, Conflict, Context, DeadRun, Each, Limit, Retry, RunFailed, UsageError, every
+from rota import (
+    App,
+    Call,
+    Client,
+    Conflict,
+    Context,
+    DeadRun,
+    Each,
+    Limit,
+    Retry,
+    RunFailed,
+    Submission,
+    UsageError,
+    every,
+)
 from rota.sched.base.masks import mask_text
 from rota.sched.handlers.handler import Handler
 from rota.sched.handlers.signature import check_args
 from rota.sched.member.settings import Settings
+from rota.sched.model.names import HandlerRow
 from rota.sched.model.request import args_text
 from rota.testing import Sandbox
 
@@ -211,6 +227,95 @@ def test_a_repeated_submit_is_recognized_across_a_rotation(app, use, use_keys, s
             for other in [use.call(SECRET, 1), use.call(OTHER)][: 1 + (OLD in keys)]:
                 with pytest.raises(Conflict):
                     submit(sandbox.client, other)
+
+
+@pytest.mark.parametrize(
+    "submit",
+    [
+        lambda client, call: client.submit(call, key="k", timeout=5),
+        lambda client, call: client.submit(call, every("1h"), name="n"),
+        lambda client, call: client.submit(Call("use", {}, "vault"), key="k", needs=[call]),
+        lambda client, call: client.submit_many([Submission(call, key="k")])[0],
+    ],
+    ids=["key", "name", "needs", "many"],
+)
+def test_a_call_by_name_is_the_same_request_as_the_handlers_own(app, use, submit):
+    with Sandbox(app) as sandbox:
+        first = submit(sandbox.client, Call("use", {"phrase": TEXT}, "vault"))
+        assert TEXT not in str(sandbox.client.jobs())
+        for call in (Call("use", {"phrase": TEXT}, "vault"), use.call(SECRET)):
+            again = submit(sandbox.client, call)
+            assert (again.id, again.duplicate) == (first.id, True)
+        with pytest.raises(Conflict):
+            submit(sandbox.client, Call("use", {"phrase": "battery staple"}, "vault"))
+
+
+@pytest.mark.parametrize(
+    "pass_on",
+    [
+        lambda ctx, call: ctx.submit(call),
+        lambda ctx, call: ctx.follow(call),
+        lambda ctx, call: ctx.add_members([call]),
+        lambda ctx, call: ctx.call("child", call),
+        lambda ctx, call: ctx.call("child", Call("vault.use", call.args)),
+        lambda ctx, call: ctx.submit(call, key="k", on_conflict="keep", signal="s"),
+    ],
+    ids=["submit", "follow", "add_members", "call", "call without a queue", "signal"],
+)
+def test_a_handlers_call_by_name_encrypts_its_secret(app, use, pass_on):
+    @app.handler
+    def parent(ctx: Context) -> None:
+        pass_on(ctx, Call("use", {"phrase": TEXT}, "vault"))
+
+    @app.handler
+    def waits() -> None: ...
+
+    with Sandbox(app) as sandbox:
+        sandbox.client.submit(waits.call(), needs=[parent.call()])
+        child = next(run for run in sandbox.run_due() if run.handler == "use")
+    assert (child.result, TEXT in str(child.args)) == (len(TEXT), False)
+
+
+def test_a_declared_schedule_by_name_encrypts_its_secret(app, use):
+    app.schedule("nightly", Call("use", {"phrase": TEXT}, "vault"), every("1h"))
+    with Sandbox(app) as sandbox:
+        sandbox.client.apply(app)
+        assert sandbox.client.apply(app) == []
+        assert "rota:secret" in sandbox.client.get("nightly").job["args"]["phrase"]
+
+
+def test_the_queue_says_which_app_a_call_by_name_means_and_a_secret_needs_a_key(app, use, use_keys, tmp_path):
+    with Client.open(f"sqlite:///{tmp_path}/rota.db") as client:
+        client.store.migrate()
+        for own, schema in (("vault", use.schema), ("shop", {"type": "object"})):
+            client.run(client.store.announce([HandlerRow("use", own, own, schema)], [own]))
+        jobs = [client.submit(Call("use", {"phrase": TEXT}, queue)) for queue in ("vault", "shop")]
+        assert [TEXT in str(client.get(job).job["args"]) for job in jobs] == [False, True]
+        use_keys()
+        with pytest.raises(UsageError, match="ROTA_SECRET_KEYS is not set"):
+            client.submit(Call("use", {"phrase": TEXT}, "vault"))
+        assert len([*client.jobs()]) == 2
+
+
+def test_a_secret_is_in_no_progress_note_stream_or_logged_exception(app, caplog):
+    notes = []
+
+    @app.handler(retry=Retry(attempts=1))
+    def careless(ctx: Context, phrase: SecretStr) -> None:
+        text = phrase.get_secret_value()
+        ctx.progress(0.5, f"{'.' * 490}{text}")
+        notes.append(ctx._attempt.progress)
+        ctx.emit({"tried": [f"with {text}", 7], text: "password=stays"})
+        raise OSError("down") from ValueError(text)
+
+    with Sandbox(app) as sandbox:
+        job = sandbox.client.submit(careless.call(SECRET))
+        sandbox.run_due()
+        values = [item.value for item in sandbox.client.stream(job, follow=False) if item.kind == "value"]
+    assert values == [{"tried": ["with ***", 7], "***": "password=stays"}]
+    assert json.loads(notes[0])["note"].lstrip(".") == "***"
+    (logged,) = ["".join(traceback.format_exception(*each.exc_info)) for each in caplog.records if each.exc_info]
+    assert "ValueError: ***" in logged
 
 
 def test_children_keep_their_results_across_a_rotation(app, use, use_keys):
