@@ -99,6 +99,11 @@ class Wire(AsyncioConnection):
         self.patience: Callable[[float], float] = float
         """Takes a time limit, and returns the possibly shorter one for this connection. See the function `patience`."""
         self.id = uuid.uuid4()
+        self.keeps_order = False
+        """Makes `end` drop the socket, so that the broker requeues all deliveries in their order.
+
+        A regular close first cancels the consumers. RabbitMQ then requeues the deliveries in transit ahead of the earlier ones.
+        """
         self._aborted = False
         self.watch: Watch | None = None
         super().__init__(parameters, custom_ioloop=self._loop, **callbacks)
@@ -125,7 +130,10 @@ class Wire(AsyncioConnection):
 
     def end(self, reason: str) -> None:
         """Stops all deliveries at once, and closes the connection. If the broker does not answer, it drops the socket."""
-        if self.is_open:
+        if self.is_open and self.keeps_order:
+            self.reason = self.reason or reason
+            self.abort(reason)
+        elif self.is_open:
             self.reason = reason
             self.close()
             self._loop.call_later(CLOSE_TIMEOUT, self.abort, reason)

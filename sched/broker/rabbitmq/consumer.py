@@ -28,7 +28,7 @@ from rota.sched.broker.protocol import MOST_HELD, OnMessage, OnUp
 from rota.sched.broker.rabbitmq import limits
 from rota.sched.broker.rabbitmq.acks import AckWindow
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
-from rota.sched.broker.rabbitmq.connection import Wire, guarded
+from rota.sched.broker.rabbitmq.connection import CLOSE_TIMEOUT, Wire, guarded
 from rota.sched.broker.rabbitmq.link import BrokerLink
 from rota.sched.broker.rabbitmq.owner import claim
 from rota.sched.broker.topology import CONTROL, Topology
@@ -124,7 +124,6 @@ class Consumer(BrokerLink):
 
     def hand_over(self, delivery: Delivery) -> None:
         if channel := self._channel_of(delivery):
-            self._flush()
             self._yields_until = time.monotonic() + 3 * TURN_SECONDS
             self._channels, self.epoch = [], self.epoch + 1
             channel.calls.wire.end(f"it has handed {delivery.queue} over")
@@ -133,6 +132,12 @@ class Consumer(BrokerLink):
         if task := self._standing_by:
             task.cancel()
             await asyncio.wait([task])
+        self._flush()
+        with contextlib.suppress(ChannelGone, Unreachable, TimeoutError):
+            async with asyncio.timeout(CLOSE_TIMEOUT):
+                # An answer proves that the broker has read the acks, which a dropped socket could lose.
+                for calls in [each.calls for each in self._channels if each.calls.wire.keeps_order]:
+                    await calls.call(calls.raw.basic_qos, prefetch_count=1)
         await super().close()
 
     async def _add(self, queue: str, wanted: _Queue) -> None:
@@ -336,7 +341,7 @@ class Consumer(BrokerLink):
                     await declarer.unlock(lock)
 
     async def _consume(self, queue: str) -> None:
-        on_message, terms = self._queues[queue].on_message, self._terms(queue)
+        (_, on_message, _, alone), terms = self._queues[queue], self._terms(queue)
         channel = await self._free_channel()
         calls, (prefetch, priority) = channel.calls, terms
         if channel not in self._channels:
@@ -345,6 +350,7 @@ class Consumer(BrokerLink):
         tag = f"{self.name}.{self._begun}.{queue}"[-255:]
         self._tags[queue] = _Begun(channel, tag, terms)
         channel.consumers += 1
+        calls.wire.keeps_order |= alone
         await calls.call(calls.raw.basic_qos, prefetch_count=prefetch)
         receive = self._receiver(channel, queue, on_message)
         arguments = {"x-priority": priority} if priority else None
