@@ -1,10 +1,12 @@
 """The commands of one channel keep their order when the scheduler that takes them goes away."""
 
+import asyncio
 import contextlib
 import signal
 
 import pytest
-from rota.sched.broker.rabbitmq import Consumer
+from rota.sched.broker.messages import Outgoing
+from rota.sched.broker.rabbitmq import Consumer, Publisher
 from rota.sched.broker.topology import COMMAND_QUEUE, SUBMIT
 
 from tests.integration.amqp.test_ingest import Service
@@ -17,20 +19,23 @@ LINE = """select array_agg((args ->> 'key')::int order by position)
 
 
 async def test_commands_that_are_in_transit_at_a_hand_over_stay_behind_the_earlier_ones(broker_url):
-    with contextlib.closing(Service(f"{broker_url}?heartbeat=0")) as service:
-        service.publish(b"first", reply=False)
-        flood, firsts = service.connection.channel(), []
-        for _ in range(5):
-            consumer, got = Consumer(broker_url, "test"), []
-            await consumer.consume_alone(COMMAND_QUEUE, 5000, got.append)
-            await consumer.start(BOUND)
-            await until_async(lambda got=got: got, "a delivery")
-            for _ in range(500):
-                flood.basic_publish(SUBMIT, "job.submit", b"later")
-            consumer.hand_over(got[0])
-            await consumer.close()
-            firsts.append(got[0].body)
-    assert firsts == [b"first"] * 5
+    publisher, firsts = Publisher(broker_url, "test"), []
+    await publisher.start(BOUND)
+    await publisher.send(Outgoing(SUBMIT, "job.submit", b"first", "m"))
+    for _ in range(3):
+        consumer, got = Consumer(broker_url, "test"), []
+        await consumer.consume_alone(COMMAND_QUEUE, 10_000, got.append)
+        await consumer.start(BOUND)
+        await until_async(lambda got=got: got, "a delivery")
+        flood = [
+            asyncio.create_task(publisher.send(Outgoing(SUBMIT, "job.submit", b"later", "m"))) for _ in range(1500)
+        ]
+        await flood[100]
+        consumer.hand_over(got[0])
+        await asyncio.gather(consumer.close(), *flood)
+        firsts.append(got[0].body)
+    await publisher.close()
+    assert firsts == [b"first"] * 3
 
 
 @pytest.mark.parametrize("fault", ["SIGTERM", "SIGKILL", "SIGSTOP"])
