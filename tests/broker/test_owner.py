@@ -148,10 +148,10 @@ async def test_namespaces_on_one_vhost_share_nothing(broker_url, management):
         assert await tenant.publisher.send(Outgoing("", "reply.gone", b"{}", "gone")) is Publish.RETURNED
     for name, tenant in tenants.items():
         own = name.encode()
-        await until_async(lambda tenant=tenant: sum(map(len, tenant.got.values())) >= 10)
+        await until_async(lambda tenant=tenant: sum(map(len, tenant.got.values())) >= 9)
         assert {queue: sorted(bodies) for queue, bodies in tenant.got.items()} == {
             "rota.q.mail": [b"0 " + own, b"1 " + own, b"6 " + own, b"bad " + own],
-            "rota.parked": [b"2 " + own, b"3 " + own],
+            "rota.parked": [b"2 " + own],
             "rota.commands": [b"3 " + own, b"5 " + own],
             "rota.dead": [b"bad " + own],
             "control": [b"4 " + own],

@@ -9,7 +9,7 @@ from itertools import pairwise
 
 import pika
 from rota.sched.broker.rabbitmq.link import BrokerLink
-from rota.sched.broker.topology import DEAD, PARKED, delay_route, work_queue
+from rota.sched.broker.topology import DEAD, PARKED, STRAY, delay_route, work_queue
 
 from tests.conftest import BOUND
 from tests.field.broker import QUEUE, QUEUES, RUNGS, channel, ready
@@ -62,11 +62,11 @@ def test_rty_07_an_unusable_message_that_cannot_be_parked_is_redelivered_once_a_
     fleet.until_connected()
     worker = fleet.members[1]
     with channel(fleet.env["ROTA_BROKER"]) as admin:
-        admin.queue_unbind(PARKED, PARKED, "")
+        admin.queue_unbind(PARKED, STRAY, "")
         admin.basic_publish("", QUEUE, b"what?")
         fleet.until("the message to be redelivered", lambda: len(tries(fleet, worker)) >= 4)
         assert min(b - a for a, b in pairwise(tries(fleet, worker))) > timedelta(seconds=0.9)
-        admin.queue_bind(PARKED, PARKED, "")
+        admin.queue_bind(PARKED, STRAY, "")
     fleet.until("the message to be parked", lambda: ready(fleet.env["ROTA_BROKER"], PARKED) == 1)
     assert ready(fleet.env["ROTA_BROKER"]) == 0
     fleet.rota("submit", "fail", "--args", '{"times": 9}')

@@ -58,7 +58,7 @@ def test_parked_messages_are_reported_with_their_reasons_and_a_remedy(fleet):
     text = checks["rota.parked"]["text"]
     assert text.startswith("3 messages are parked: 1 because ")
     assert "it left the delay ladder for queue gone, which did not exist" in text
-    assert "it has the unknown routing key 'job.sumbit'" in text
+    assert "routing key 'job.sumbit' is not a command" in text
     assert "Expecting value" in text
     assert "rota parked list" in checks["rota.parked"]["remedy"]
     assert "rota.dead" not in checks
