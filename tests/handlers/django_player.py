@@ -13,9 +13,9 @@ class DjangoPlayer(Player):
     def transaction(self, **options):
         return atomic(**options)
 
-    def sql(self, _, values):
+    def sql(self, _, statement, values):
         with db.connection.cursor() as cursor:
-            cursor.execute("insert into entry (program, n) values (%(program)s, %(n)s)", values)
+            cursor.execute(statement.replace(":program", "%(program)s").replace(":n", "%(n)s"), values)
 
 
 @app.handler(retry=RETRY)

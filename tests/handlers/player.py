@@ -11,7 +11,7 @@ from contextvars import copy_context
 from pathlib import Path
 
 import sqlalchemy as sa
-from rota import App, Context, NoRetry, Refused, Retry, Snooze, Submission, after
+from rota import App, Cancel, Context, NoRetry, Refused, Retry, Snooze, Submission, after
 
 from tests.handlers.programs import ATTEMPTS, STORED
 
@@ -19,6 +19,7 @@ app = App("player")
 RETRY = Retry(attempts=ATTEMPTS, base=0.01, cap=0.01)
 TABLE = "create table entry (program integer, n integer not null)"
 INSERT = "insert into entry (program, n) values (:program, :n)"
+SQL = {"sql": INSERT, "read": "select count(*) from entry where program = :program and n = :n"}
 FORMS = (INSERT, sa.text(INSERT), sa.table("entry", sa.column("program"), sa.column("n")).insert())
 LATER = after("1d")
 """The jobs stay in the store, where the test counts them."""
@@ -41,8 +42,8 @@ class Player:
     def transaction(self, **options):
         return self.ctx.transaction(**options)
 
-    def sql(self, connection, values):
-        return connection.execute(sa.text(INSERT), values)
+    def sql(self, connection, statement, values):
+        return connection.execute(sa.text(statement), values)
 
     async def run(self, steps, connection=None):
         for kind, *more in steps:
@@ -54,8 +55,8 @@ class Player:
                 await self.wait(kind, *more)
             elif kind == "aside":
                 await self.aside(more)
-            elif kind == "sql":
-                done = self.sql(connection, {"program": self.program, "n": more[0]})
+            elif kind in SQL:
+                done = self.sql(connection, SQL[kind], {"program": self.program, "n": more[0]})
                 await done if self.awaited else None
             elif kind == "submit":
                 call = mark.call(self.program, *more)
@@ -81,7 +82,7 @@ class Player:
             for _ in range(2):
                 ctx.follow(mark.call(self.program, -n), needs=[member])
         elif n == self.number:
-            raise KeyError if kind == "raise" else Snooze(0.01)
+            raise {"raise": KeyError(), "snooze": Snooze(0.01), "cancel": Cancel()}[kind]
 
     async def block(self, portion, steps, catches):
         if portion and portion <= (self.ctx.last_checkpoint or 0):

@@ -19,11 +19,12 @@ OUTSIDE = {
     "again": 1,
     "bad": 0.4,
     "raise": 1.5,
-    "snooze": 0.5,
+    "snooze": 1,
+    "cancel": 0.7,
     "exit": 0.05,
     "block": 5,
 }
-INSIDE = OUTSIDE | {"sql": 5, "aside": 2, "block": 0.2}
+INSIDE = OUTSIDE | {"sql": 5, "read": 5, "aside": 2, "block": 0.2}
 
 STORED = {"step": 8, "sleep": 2, "timeout": 1, "wait": 1}
 MISPLACED = {"step": 0.1, "sleep": 0.1}
@@ -37,7 +38,7 @@ def draw(dice, *, stored=False):
 
     def step(kinds, *, in_step=False):
         (kind,) = dice.choices([*kinds], kinds.values())
-        if kind in {"raise", "snooze", "exit"}:
+        if kind in {"raise", "snooze", "cancel", "exit"}:
             return [kind, dice.choice([1, 1, 2, 3, 4] if stored else [1, 1, 2])]  # in this try
         if kind == "aside":
             return [kind, step({"write": 1, "follow": 1, "submit": 0 if in_step else 2})]
@@ -45,7 +46,7 @@ def draw(dice, *, stored=False):
             inside = [step(IN_STEP, in_step=True) for _ in range(dice.randint(0, 3))]
             return [kind, next(numbers), inside, dice.random() < 0.3]
         if kind == "block":
-            portion = next(portions) if dice.random() < (0.03 if in_step else 0.65) else None
+            portion = next(portions) if dice.random() < (0.03 if in_step else 0.4) else None
             inside = INSIDE | MISPLACED | {"aside": 0.2} if stored else INSIDE
             steps = [step(inside, in_step=in_step) for _ in range(dice.randint(0, 4))]
             return [kind, portion, steps, dice.random() < 0.4]
@@ -68,6 +69,10 @@ class SnoozedError(Exception):
     pass
 
 
+class CancelError(Exception):
+    pass
+
+
 class ExitedError(Exception):
     pass
 
@@ -78,6 +83,9 @@ class MisusedError(Exception):
 
 class DeadError(Exception):
     pass
+
+
+ERRORS = {"raise": FailedError, "snooze": SnoozedError, "cancel": CancelError}
 
 
 class Model:
@@ -91,11 +99,16 @@ class Model:
         self.rows, self.jobs, self.checkpoint, self.completed, failures = Counter(), Counter(), 0, False, 0
         self.stored, self.in_step, self.receipts = set(), False, set()
         for self.number in count(1):
-            self.acted = self.renewed = self.strayed = self.ended = False
-            self.writes, self.follows, self.submits, self.early = [], [], None, None
+            self.acted = self.renewed = self.strayed = self.ended = self.dropped = False
+            self.writes, self.follows, self.submits, self.early, self.caught = [], [], None, None, set()
             lost = self.lost = killed and self.number == 1
             try:
                 self.attempt(steps)
+                failed, failures = False, 0 if self.renewed else failures
+            except CancelError:
+                if not lost:
+                    self.outcome = "cancelled"
+                    return
                 failed, failures = False, 0 if self.renewed else failures
             except DeadError, FinalError:
                 failed, failures = not lost, 0 if lost else ATTEMPTS
@@ -110,13 +123,22 @@ class Model:
         try:
             self.run(steps)
         except SnoozedError as snooze:
-            if self.ended:
+            if self.dropped or self.has_writes():
                 raise DeadError from None
             self.receipts = self.receipts if snooze.args or self.strayed else set()
+            raise
+        except CancelError:
+            if self.dropped or (self.has_writes() and not self.ended):
+                raise DeadError from None
+            if not self.lost:
+                self.commit()
             raise
         if not self.lost:
             self.commit()
             self.completed = True
+
+    def has_writes(self):
+        return bool(self.writes or self.follows or self.submits)
 
     def run(self, steps):
         for kind, *more in steps:
@@ -124,9 +146,9 @@ class Model:
                 self.block(*more)
             elif kind in STORED:
                 self.step(*more) if kind == "step" else self.wait(kind, *more)
-            elif kind in {"raise", "snooze"}:
+            elif kind in ERRORS:
                 if more == [self.number]:
-                    raise FailedError if kind == "raise" else SnoozedError
+                    raise ERRORS[kind]
             elif kind == "exit":
                 if self.exits and more == [self.number]:
                     raise ExitedError
@@ -135,7 +157,7 @@ class Model:
             elif kind == "aside":  # a block refuses the calls of another thread or task, and a step fails for them
                 self.strayed |= self.in_step
                 self.acted |= more[0][0] == "submit"
-            else:
+            elif kind != "read":
                 (self.writes if kind in {"write", "sql", "bad"} else self.follows).append((kind, *more))
 
     def submit(self, n):
@@ -156,12 +178,14 @@ class Model:
         try:
             self.begin_step()
             if n not in self.stored:
+                self.stored |= self.caught  # the handler goes on, so these errors become the outcomes of their steps
                 self.call(steps)
                 self.stored.add(n)
                 self.renewed = True
         except FailedError:
             if not catches:
                 raise
+            self.caught.add(n)
 
     def call(self, steps):
         """Runs the function of a step."""
@@ -169,7 +193,8 @@ class Model:
         try:
             try:
                 self.run(steps)
-            except FailedError, SnoozedError, MisusedError:
+            except (FailedError, SnoozedError, CancelError, MisusedError) as error:
+                self.dropped |= isinstance(error, SnoozedError | CancelError) and self.has_writes()
                 if not self.strayed:
                     raise
             if self.strayed:
@@ -180,6 +205,7 @@ class Model:
 
     def wait(self, kind, n):
         self.begin_step()
+        self.stored |= self.caught
         if kind != "wait" and n not in self.stored:
             if not self.lost:  # otherwise the next try begins at once, and has to sleep again
                 self.stored.add(n)
@@ -193,20 +219,27 @@ class Model:
             return
         if portion and self.in_step:
             raise MisusedError
-        before = [*self.writes], [*self.follows], self.submits
+        before = [*self.writes], [*self.follows], self.submits, self.ended
         try:
-            if self.ended or (portion and self.submits is None and (self.writes or len(self.follows) > self.early)):
+            self.refuse_if(self.submits is not None and not self.ended)
+            if portion and (self.ended or self.writes or len(self.follows) > self.early):
                 raise FinalError
-            self.refuse_if(self.submits is not None or "bad" in dict(self.writes))
-            self.submits, self.follows = [], [] if portion else self.follows
+            self.refuse_if("bad" in dict(self.writes))
+            self.submits, self.follows, self.ended = [*(self.submits or ())], [] if portion else self.follows, False
             self.run(steps)
             self.refuse_if("bad" in dict(self.writes))
             if portion:
                 self.commit(alive=True)
                 self.checkpoint, self.follows, self.acted = portion, before[1], True
-            self.ended = not portion
+            self.ended = not portion and self.has_writes()
+            self.submits = self.submits if self.ended else None
+        except SnoozedError, CancelError:
+            calls = [kind for kind, _ in self.writes[len(before[0]) :] if kind != "sql"]
+            self.dropped |= bool(calls or self.follows[0 if portion else len(before[1]) :])
+            self.writes, self.follows, self.submits, self.ended = before
+            raise
         except FailedError:
-            self.writes, self.follows, self.submits = before
+            self.writes, self.follows, self.submits, self.ended = before
             if not catches:
                 raise
 

@@ -140,6 +140,7 @@ class Attempt:
     variables: the context variables of the run, in which the worker logs the run's errors.
     progress, checkpoint: JSON text.
     pending: the writes and jobs that commit with the run's completion.
+    dropped: describes the writes and jobs that a `Snooze`, a `Cancel` or a requested cancel has discarded.
     early_jobs: how many jobs were pending when the handler first read or stored its checkpoint. None until then.
     block: the `ctx.transaction()` that is open.
     lingered: when Rota has failed the attempt, because it had not returned in time after its block. 0 if it has not.
@@ -189,6 +190,7 @@ class Attempt:
     checkpoint: str | None = None
     unknown_after: float = 3600.0
     pending: Pending = NOTHING
+    dropped: tuple[str, ...] = ()
     block: Block | None = None
     warned: tuple[str, ...] = ()
     in_doubt: bool = False

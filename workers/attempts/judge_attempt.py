@@ -51,7 +51,7 @@ _SHORTEST_PAUSE = 0.001
 
 0 is taken: in a `Fault`, it means that the breaker counts the error, and decides whether to pause.
 """
-_STILL_OPEN = (
+STILL_OPEN = (
     "the handler has returned while a ctx.transaction() was still open: "
     "leave the block first, also in generators, threads and tasks"
 )
@@ -106,7 +106,7 @@ def _verdict(  # noqa: C901, PLR0911, PLR0913, PLR0917 - one for each kind of en
         except NoRetry as refusal:
             attempt.error = error = refusal
     if error is None:
-        error = unsure(attempt) if attempt.in_doubt else Refused(_STILL_OPEN)
+        error = unsure(attempt) if attempt.in_doubt else Refused(STILL_OPEN)
     error = cast("BaseException", verdict_in(error))
     if isinstance(error, Superseded):
         # The store rejects this too, unless the error had another cause. The note then makes the next attempt read its steps.
@@ -121,7 +121,7 @@ def _verdict(  # noqa: C901, PLR0911, PLR0913, PLR0917 - one for each kind of en
     if isinstance(error, Snooze):
         asked = f"its handler asked to run again {rough_text(error.seconds)} later"
         note = entry(attempt.run.attempt, "Snooze", error.why if isinstance(error, TooEarly) else asked)
-        return attempt.end("snooze", error=note, seconds=error.seconds)
+        return attempt.end("snooze", error=_dropped(attempt) or note, seconds=error.seconds)
     if isinstance(error, RetryAfter) and error.limit == "key" and not getattr(attempt.handler.limit, "key", None):
         error = _without_key(attempt, error)
     return _forgiven(attempt, error, _failure(attempt, error, random, elapsed, step), random)
@@ -300,7 +300,7 @@ def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: flo
     run, entry = attempt.run, describe(attempt.run.attempt, error, step=step)
     if attempt.cancelled:
         by_us = isinstance(error, asyncio.CancelledError)
-        return attempt.end("cancelled", "cancelled while it ran", error=None if by_us else entry)
+        return attempt.end("cancelled", "cancelled while it ran", error=_dropped(attempt) if by_us else entry)
     if isinstance(error, UnknownArgument):
         return _left_to_others(attempt, error)
     if isinstance(error, Unreachable):
@@ -336,7 +336,13 @@ def success(attempt: Attempt, value: Any) -> End:
 
 
 def cancelled_by(attempt: Attempt, error: Cancel) -> End:
-    return attempt.end("cancelled", _text(error) or "cancelled by its handler")
+    return attempt.end("cancelled", _text(error) or "cancelled by its handler", error=_dropped(attempt))
+
+
+def _dropped(attempt: Attempt) -> str | None:
+    """The entry that says which writes and jobs a requested cancel has discarded."""
+    what = " and ".join(attempt.dropped)
+    return entry(attempt.run.attempt, "Cancel", f"the cancel has discarded {what}") if what else None
 
 
 def describe(

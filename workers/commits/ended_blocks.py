@@ -1,8 +1,11 @@
-"""A block without a checkpoint stays open after its `with`, and commits when the handler or the step returns.
+"""A block that has written or locked stays open after its `with`, and commits when the handler or the step returns.
 
 So a run has succeeded only if its handler ran to its end. The code after the block runs while the block holds its locks.
 It may wait for one of these on another connection, which the database does not recognize as a deadlock. A thread
 therefore fails each attempt whose block has waited for LINGER_SECONDS.
+
+A return commits, and an error commits nothing. `Snooze` and `Cancel` are neither, so `roll_back` refuses them if they
+would discard a write.
 """
 
 import logging
@@ -14,6 +17,7 @@ from typing import Any
 
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Snooze, Suspend
 from rota.sched.store.shared_links import PerProcess
+from rota.workers.attempts.handover import NOTHING
 from rota.workers.attempts.judge_attempt import cancelled_by, success, verdict_in
 from rota.workers.commits.left_code import outlast
 lazy from rota.sched.store.transaction import Work
@@ -22,23 +26,42 @@ lazy from rota.workers.attempts.attempt import Attempt
 log = logging.getLogger("rota.workers.transaction")
 
 LINGER_SECONDS = 30.0
-
-
-def rolled_back_by(what: str) -> NoRetry:
-    """The error for a request to run again, which a handler makes after its block."""
-    return NoRetry(
-        f"{what} comes after a transaction block, which commits only when the handler returns, so nothing was committed: "
-        "give the block checkpoint=..., or submit the next try with ctx.follow"
-    )
+_TO_SNOOZE = (
+    "snooze before you write, or commit the writes first, in a step or in `with ctx.transaction(checkpoint=...)`"
+)
+_TO_CANCEL = (
+    "cancel before you write, or write in a step or in `with ctx.transaction()`, and raise Cancel after its end"
+)
 
 
 def roll_back(attempt: Attempt, error: BaseException, *, awaited: bool) -> Work[None]:
-    """Rolls back an ended block because the handler has raised `error`. A block still commits with `Cancel`."""
+    """Discards what is not committed, because the handler has raised `error`. An ended block still commits with `Cancel`.
+
+    Raises NoRetry for a `Snooze` or `Cancel` that has discarded something, unless a user has requested a cancel.
+    """
     block, verdict = attempt.block, verdict_in(error)
-    if block and block.ended and not isinstance(verdict, Cancel | GeneratorExit):
+    ended = block is not None and block.ended
+    commits = ended and isinstance(verdict, Cancel) and (attempt.cancelled or not attempt.dropped)
+    if commits or isinstance(verdict, GeneratorExit):
+        return
+    asks = isinstance(verdict, Snooze | Cancel)
+    note_dropped(attempt, error)
+    if block and ended:
         yield block.finish(error, awaited=awaited)
-        if isinstance(verdict, Snooze):
-            raise rolled_back_by("Snooze") from error
+    if asks or attempt.cancelled:
+        attempt.pending = NOTHING  # this runs again after the hooks
+    if asks and attempt.dropped and not attempt.cancelled:
+        name, remedy = ("Snooze", _TO_SNOOZE) if isinstance(verdict, Snooze) else ("Cancel", _TO_CANCEL)
+        what = " and ".join(attempt.dropped)
+        raise NoRetry(f"{name} would discard {what}, so the run is dead: {remedy}") from error
+
+
+def note_dropped(attempt: Attempt, error: BaseException, first_job: int = 0) -> None:
+    """Comes before `error` discards the writes of a block, a step or a handler. Notes them, unless it is a failure."""
+    if attempt.cancelled or isinstance(verdict_in(error), Snooze | Cancel):
+        ended = attempt.block is not None and attempt.block.ended
+        attempt.dropped += ("a transaction block that has written or locked",) * ended
+        attempt.dropped += attempt.pending.described(first_job)
 
 
 def conclude(attempt: Attempt, value: Any, error: BaseException | None, *, awaited: bool) -> Work[None]:

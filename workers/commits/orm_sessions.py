@@ -74,6 +74,16 @@ class Sessions:
         if self._doubt is not None:
             raise Refused(f"nothing in ctx.transaction() was committed, because {self._doubt}")
 
+    def resume(self) -> None:
+        """Comes before a later block on the connection, which may be in another thread or task."""
+        _AROUND.set(self._connection)
+
+    def discard(self) -> None:
+        """Rolls back what the sessions have not committed. The caller then undoes their commits in the later block."""
+        for session in filter(self._is_mine, reversed([*self._work])):
+            session.rollback()
+        self._doubt = None
+
     def close(self) -> None:
         """Stops tracking the sessions, and restores their `close` and `reset` methods."""
         _OPEN.pop(self._connection, None)

@@ -13,14 +13,16 @@ class Savepoints:
     """The savepoints of one block.
 
     mark: returns a function that undoes all calls of `ctx` from now on.
+    watch: gets each statement, too.
     """
 
-    def __init__(self, mark: Callable[[], Callable[[], None]]) -> None:
-        self.mark = mark
+    def __init__(self, mark: Callable[[], Callable[[], None]], watch: Callable[[str], None]) -> None:
+        self.mark, self._watch = mark, watch
         self._named: dict[str, Callable[[], None]] = {}
 
     def note(self, sql: str) -> None:
         """Gets each statement that is sent on the block's connection."""
+        self._watch(sql)
         if found := _STATEMENT.match(sql):
             if not found[1]:
                 self._named[found[2].lower()] = self.mark()

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack, suppress
 from contextvars import ContextVar
 from functools import partial
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
 from rota.sched.base.sockets import Borrowed
@@ -18,9 +18,10 @@ from rota.sched.model.attempts import End
 from rota.sched.store.transaction import Joined, Transaction, Work, run_awaited, run_now
 from rota.sched.store.user_writes import Write, execute_in_order
 from rota.workers.attempts import results
-from rota.workers.attempts.handover import NOTHING, hand_over
-from rota.workers.attempts.judge_attempt import LINGERED, unsure
-from rota.workers.commits.ended_blocks import WATCH
+from rota.workers.attempts.handover import NOTHING, Pending, hand_over
+from rota.workers.attempts.judge_attempt import LINGERED, STILL_OPEN, unsure
+from rota.workers.commits.ended_blocks import WATCH, note_dropped
+from rota.workers.commits.idle_blocks import Traces
 from rota.workers.commits.savepoints import Savepoints
 from rota.workers.commits.writes import of_jobs
 from rota.workers.runtime.forks import end_fork, free_in_forks
@@ -33,16 +34,24 @@ lazy from sqlalchemy import exc
 log = logging.getLogger("rota.workers.transaction")
 
 _INSIDE: ContextVar[object] = ContextVar("transaction", default=None)
-"""The latest block that this thread or task has entered. A task or thread with a copied context inherits the block."""
+"""The latest `with` that this thread or task has entered. A task or thread with a copied context inherits it."""
 TURN = free_in_forks()
 """The lock that a handler's threads take to record writes and jobs, and to open a block."""
+
+
+class _Later(NamedTuple):
+    """A later block that is open: what ends its savepoint, and the result, checkpoint and pending calls before it."""
+
+    endings: ExitStack
+    before: tuple[Any, str | None, Pending]
 
 
 class HandlerTransaction(Joined):
     """A database transaction of a handler, a *block*. It commits only if the attempt still owns its run.
 
-    With a `checkpoint`, it commits at the end of its `with`. Otherwise it has then only `ended`, and whoever has called the
-    handler or the step calls `finish` (`ended_blocks.py`).
+    With a `checkpoint`, it commits at the end of its `with`. An idle block ends there, too (`idle_blocks.py`). Any other has
+    then only `ended`, and whoever has called the handler or the step calls `finish` (`ended_blocks.py`). A *later block*
+    continues an ended one, under a savepoint.
 
     Until then, `attempt.block` refers to this object, so that calls of `ctx` join the transaction. A subclass for the
     connection of a framework replaces the methods under "The connection".
@@ -52,7 +61,16 @@ class HandlerTransaction(Joined):
         self._attempt, self.pools, self._raw = attempt, pools, raw
         self._checkpoint = None if checkpoint is ... else results.committable(results.checkpoint(checkpoint))
         self.is_async = self.ended = self._takes_calls = False
-        self.savepoints = Savepoints(self._mark)
+        self.traces = Traces()
+        self.savepoints = Savepoints(self._mark, self.traces.note)
+        self._first = self
+        """The block that has the transaction: this one, or the one that it continues."""
+        self._later: _Later | None = None
+        self._entry = object()
+        """Identifies the latest `with` on this transaction."""
+        self._closing = False
+        self._broken: BaseException | None = None
+        """The error that has kept a later block from ending. The transaction cannot commit any more."""
         self._connection: Any = None
         self._lock = threading.RLock()
         self._turn = asyncio.Lock()
@@ -76,7 +94,7 @@ class HandlerTransaction(Joined):
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
         self._end_if_forked(error)
-        with self._lock:
+        with self._first._lock:  # noqa: SLF001 - of this class
             run_now(self._leave(error))
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
@@ -127,6 +145,7 @@ class HandlerTransaction(Joined):
     def _request[T](self, txn: Transaction[T]) -> Work[T]:
         self.check_inside()
         yield self._prepare(to_end=False)
+        self.traces.busy |= not txn.reads
         value: T = yield self.drive(txn)
         return value
 
@@ -138,7 +157,7 @@ class HandlerTransaction(Joined):
     @property
     def has_caller(self) -> bool:
         """Whether the caller is inside the `with`."""
-        return _INSIDE.get() is self and not self.ended
+        return _INSIDE.get() is self._entry and not self.ended
 
     def check_inside(self) -> None:
         """Raises Refused unless the caller is inside the block. A rollback would silently undo the call of another thread or task."""
@@ -157,33 +176,31 @@ class HandlerTransaction(Joined):
         attempt = self._attempt
         if attempt.step is None:
             attempt.had_block = True
-            if attempt.steps:
-                attempt.steps.before_effect(opens_block=True)
-        if self._checkpoint is not None and attempt.steps and attempt.step is None and not attempt.block:
-            attempt.steps.note_effect(stores=True, by="portion")
+        if self._checkpoint is not None and attempt.steps and attempt.step is None:
+            attempt.steps.before_effect(opens_block=True)
+            if not attempt.block:
+                attempt.steps.note_effect(stores=True, by="portion")
         with TURN:
             refuse_if_over(attempt, self.pools)
-            if attempt.block is not None and attempt.block.ended:
-                raise FinalRefusal(
-                    f"run {attempt.run.key} opens a second transaction block, but its first commits only when the handler or step "
-                    "returns: make them one block, or give each earlier block checkpoint=..."
-                )
-            if attempt.block is not None:
-                raise Refused(
-                    f"run {attempt.run.key} already has a ctx.transaction() open, and can have only one: pass its connection "
-                    "along, and use connection.begin_nested() for a part that may fail"
-                )
-            if self._checkpoint is not None:
-                refuse_checkpoint_if_pending(attempt)
-            attempt.block, self._before = self, (attempt.result, attempt.checkpoint, attempt.pending)
-            if self._checkpoint is not None:
-                attempt.pending = NOTHING
-        self._connection, self._endings = None, ExitStack()
+            if (first := cast("HandlerTransaction | None", attempt.block)) is not None:
+                first.admit(self)
+            else:
+                if self._checkpoint is not None:
+                    refuse_checkpoint_if_pending(attempt)
+                attempt.block, self._before = self, (attempt.result, attempt.checkpoint, attempt.pending)
+                if self._checkpoint is not None:
+                    attempt.pending = NOTHING
+        self._first = first or self
+        return (yield from first.open_later() if first else self._open_first())
+
+    def _open_first(self) -> Work[Any]:
+        attempt = self._attempt
+        self._connection, self._endings, self._closing = None, ExitStack(), False
         try:
             yield from self._begin()
             yield from self._write_pending()
             self._takes_calls = True
-            _INSIDE.set(self)
+            _INSIDE.set(self._entry)
             if attempt.joins_block and not self.is_async:
                 attempt.joins_block(self._endings)
         except BaseException as error:
@@ -207,6 +224,7 @@ class HandlerTransaction(Joined):
         They may have to wait for a lock, so they come before the statement that locks the run.
         """
         if pending := self._attempt.pending:
+            self.traces.busy |= bool(pending.writes)
             self._attempt.pending = of_jobs([*pending.jobs], {**pending.known}) or NOTHING
             yield self._execute([pending.writes])
 
@@ -225,31 +243,140 @@ class HandlerTransaction(Joined):
     def _leave(self, error: BaseException | None) -> Work[None]:
         """The end of the `with`."""
         attempt = self._attempt
+        if self._first is not self or self._later:
+            return (yield from self._first.leave_later(error))
         if error is not None:
+            note_dropped(attempt, error, 0 if self._checkpoint else len(self._before[2].jobs))
             return (yield from self._close(error))
         try:
             yield self._prepare(to_end=True)
             if self._checkpoint is None:
                 yield from self._write_pending()  # so the handler gets the errors of these statements
+            if self._checkpoint is None and not (yield from self._ends_idle()):
+                if attempt.steps and attempt.step is None:
+                    attempt.steps.before_effect(opens_block=True)
                 with TURN:
-                    if attempt.over or attempt.completed or attempt.lost:  # nobody would call `finish`
+                    if self._is_left:
                         refuse_if_over(attempt, self.pools)
                     self._wait_for_return()
                 return None
         except BaseException as raised:
             yield from self._close(raised)
             raise
-        return (yield from self._close(attempt.end("checkpoint", result=self._checkpoint, waits=True)))
+        end = None if self._checkpoint is None else attempt.end("checkpoint", result=self._checkpoint, waits=True)
+        return (yield from self._close(end))
+
+    def _ends_idle(self) -> Work[bool]:
+        """Whether the block is idle. It then takes no more calls."""
+        attempt = self._attempt
+        idle = not self._has_calls() and (yield self._in_sync(lambda _: self.traces.is_idle()))
+        with TURN:
+            if not idle or self._has_calls() or self._is_left:  # a thread of the block may have made a call meanwhile
+                return False
+            self._takes_calls, self._before = False, (attempt.result, attempt.checkpoint, NOTHING)
+        return True
+
+    def _has_calls(self) -> bool:
+        """Whether something waits for the block's commit, of which the database knows nothing."""
+        return bool(self._attempt.pending) or self._attempt.checkpoint != self._before[1]
+
+    @property
+    def _is_left(self) -> bool:
+        """Whether nobody would call `finish` any more."""
+        return self._attempt.over or self._attempt.completed or self._attempt.lost
 
     def _wait_for_return(self) -> None:
         self.ended, driver = True, self._driver()
         self._socket = driver.fileno() if hasattr(driver, "fileno") and not driver.closed else None
         WATCH.get().add(self._linger)
 
+    # Later blocks. They call these methods of the first block.
+
+    def admit(self, later: HandlerTransaction) -> None:
+        """Reserves the transaction for a later block, or refuses that block. The caller has TURN."""
+        attempt = self._attempt
+        if not self.ended or self._closing:
+            raise Refused(
+                f"run {attempt.run.key} already has a ctx.transaction() open, and can have only one: pass its connection "
+                "along, and use connection.begin_nested() for a part that may fail"
+            )
+        if later._checkpoint is not None:
+            raise FinalRefusal(
+                f"run {attempt.run.key} opens a block with a checkpoint after a block that commits only when the handler or step "
+                "returns, and that a retry would repeat or skip: make them one block, or give the earlier block checkpoint=..."
+            )
+        if later._form() != self._form():
+            raise FinalRefusal(
+                f"run {attempt.run.key} opens {later._form()} after {self._form()}, which stays open on another connection "
+                "until the handler or step returns: use the same form for both blocks"
+            )
+        if later._raw:
+            self._check_raw()
+        self._later = _Later(ExitStack(), (attempt.result, attempt.checkpoint, attempt.pending))
+        self.ended, self._entry, self._raw = False, object(), later._raw
+        WATCH.get().since.pop(self._linger, None)
+
+    def open_later(self) -> Work[Any]:
+        assert self._later is not None
+        endings = self._later.endings
+        try:
+            self._refuse_if_broken()
+            yield self._prepare(to_end=True)  # the code between the blocks may have used the connection
+            yield self._in_sync(lambda _: self._savepoint(endings))
+            yield from self._write_pending()
+        except BaseException as error:
+            yield from self._end_later(error)
+            raise
+        _INSIDE.set(self._entry)
+        return self.connection
+
+    def leave_later(self, error: BaseException | None) -> Work[None]:
+        assert self._later is not None
+        if error is not None:
+            note_dropped(self._attempt, error, len(self._later.before[2].jobs))
+            return (yield from self._end_later(error))
+        try:
+            yield self._prepare(to_end=True)
+            yield from self._write_pending()
+        except BaseException as raised:
+            yield from self._end_later(raised)
+            raise
+        return (yield from self._end_later(None))
+
+    def _end_later(self, error: BaseException | None) -> Work[None]:
+        """Releases the savepoint, or rolls back to it. The transaction then waits for the handler's return again."""
+        assert self._later is not None
+        attempt, (endings, before) = self._attempt, self._later
+        try:
+            yield self._in_sync(lambda _: endings.__exit__(*_details(error)))
+        except BaseException as raised:
+            self._broken = raised
+            if error is None or not isinstance(raised, Exception):
+                raise
+        finally:
+            with TURN:
+                if error is not None:
+                    attempt.result, attempt.checkpoint, attempt.pending = before
+                self.ended, self._later, is_left = True, None, self._is_left
+                WATCH.get().add(self._linger)
+            if is_left:
+                yield self.finish(error or Suspend(), awaited=self.is_async)
+        if is_left and error is None:
+            refuse_if_over(attempt, self.pools)
+
+    def _refuse_if_broken(self) -> None:
+        if self._broken is not None:
+            raise Refused(
+                "nothing was committed, because the error of a later transaction block has also undone the earlier ones: "
+                "do not catch that error, so that the run is retried"
+            ) from self._broken
+
+    # The commit.
+
     def _linger(self) -> None:
         """Fails the attempt, from another thread. On Postgres it also frees the locks, for which nothing else has a time limit."""
         with TURN:
-            if not self._takes_calls:
+            if not (self._takes_calls and self.ended):
                 return
             self._attempt.lingered = time.monotonic()
             if self._socket is not None:
@@ -257,9 +384,9 @@ class HandlerTransaction(Joined):
                     Borrowed(fileno=self._socket).shutdown(socket.SHUT_RDWR)
         log.error("run %s: %s", self._attempt.run.key, LINGERED)
 
-    def _close(self, outcome: End | BaseException) -> Work[None]:
-        """Commits together with an `End`. Rolls back if the handler or the store has raised an error."""
-        attempt, committed = self._attempt, False
+    def _close(self, outcome: End | BaseException | None) -> Work[None]:
+        """Commits together with an `End`, or an idle block without one. Rolls back if the handler or the store has raised an error."""
+        attempt, committed, self._closing = self._attempt, False, True
         end, error = (outcome, None) if isinstance(outcome, End) else (None, outcome)
         last = end is not None and end.kind != "checkpoint"
         WATCH.get().since.pop(self._linger, None)
@@ -275,14 +402,13 @@ class HandlerTransaction(Joined):
                     self._takes_calls = False
                     if last and error is None:
                         attempt.commit = "sent"
-                    details = (None, None, None) if error is None else (type(error), error, error.__traceback__)
                     if self._connection is not None:
-                        yield self._in_sync(lambda _: self._endings.__exit__(*details))
+                        yield self._in_sync(lambda _: self._endings.__exit__(*_details(error)))
             committed = error is None
         except BaseException as raised:
             if error is None and _is_refusal(raised):
                 attempt.commit = "none" if last else attempt.commit
-            elif error is None and not last:
+            elif error is None and end and not last:
                 attempt.in_doubt = True
             raise
         finally:
@@ -296,6 +422,9 @@ class HandlerTransaction(Joined):
             # The fence of an attempt that has its outcome stays valid while other runs wait for its code (`held_ends.py`).
             if attempt.over or attempt.ownership == "released" or attempt.completed or attempt.lingered:
                 refuse_if_over(attempt, self.pools)
+            if self._later:
+                raise Refused(STILL_OPEN)
+        self._refuse_if_broken()
         if self.ended:  # the code after the block may have used the connection
             yield self._prepare(to_end=True)
             own: Any = attempt
@@ -335,10 +464,8 @@ class HandlerTransaction(Joined):
     def _begin(self) -> Work[None]:
         """Sets `_connection`, begins a transaction on it, and adds what ends that to `_endings`."""
         engine: Any = self.pools.async_engine if self.is_async else self.pools.engine
-        if self._raw and engine.dialect.driver != "psycopg":
-            raise UsageError(
-                f"ctx.transaction(raw=True) needs Postgres, but the store is {engine.dialect.name}: leave out `raw`"
-            )
+        if self._raw:
+            self._check_raw()
         line, connect = self.pools.line_of(engine), partial(self._aconnect if self.is_async else self._connect, engine)
         try:
             self._connection = yield from line.take_turn(self._attempt, connect, awaited=self.is_async)
@@ -352,6 +479,19 @@ class HandlerTransaction(Joined):
                 lambda connection: Guard(connection, self.pools.store, self.savepoints)
             )
         self._endings.push(lambda _, error, __: self._guard.end(error))
+        yield self._in_sync(lambda connection: self.traces.begin(engine.dialect.name, partial(_rows, connection)))
+
+    def _check_raw(self) -> None:
+        if (dialect := self.pools.store.dialect) != "postgresql":
+            raise UsageError(f"ctx.transaction(raw=True) needs Postgres, but the store is {dialect}: leave out `raw`")
+
+    def _form(self) -> str:
+        """How the handler has opened the block. Only blocks of the same form can share a connection."""
+        return f"`{'async ' * self.is_async}with ctx.transaction()`"
+
+    def _savepoint(self, endings: ExitStack) -> None:
+        """Sets the savepoint of a later block, and adds what ends it to `endings`."""
+        endings.enter_context(self._guard.savepoint())
 
     def _driver(self) -> Any:
         return (self._connection.sync_connection if self.is_async else self._connection).connection.driver_connection
@@ -382,6 +522,14 @@ class HandlerTransaction(Joined):
     def _in_sync(self, call: Callable[[Any], Any]) -> Any:
         """Calls a function with the synchronous side of the connection."""
         return self._connection.run_sync(call) if self.is_async else call(self._connection)
+
+
+def _rows(connection: Any, query: str) -> list[Any]:
+    return list(connection.exec_driver_sql(query))
+
+
+def _details(error: BaseException | None) -> tuple[Any, Any, Any]:
+    return (None, None, None) if error is None else (type(error), error, error.__traceback__)
 
 
 def _is_refusal(error: BaseException) -> bool:

@@ -5,7 +5,8 @@ one through the driver's methods or in SQL text.
 All code here is synchronous. For an asyncio connection, it runs in `run_sync`.
 """
 
-from contextlib import ExitStack, suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 
 import sqlalchemy as sa
 from rota.sched.store.common.forbid_commit import drop_if_changed, forbidden
@@ -43,6 +44,21 @@ class Guard:
     def before_submit(self) -> None:
         self.refuse_if_ended()
         self._sessions.before_submit()
+
+    @contextmanager
+    def savepoint(self) -> Iterator[None]:
+        """Surrounds a later block, so that its error undoes only that block."""
+        execute = self._connection.exec_driver_sql
+        self._sessions.resume()
+        execute("savepoint rota_block")
+        try:
+            yield
+        except BaseException:
+            self._sessions.discard()
+            execute("rollback to savepoint rota_block")
+            execute("release savepoint rota_block")
+            raise
+        execute("release savepoint rota_block")
 
     def end(self, error: BaseException | None) -> None:
         """Commits, or rolls back after an error. Gives the connection back to its pool."""

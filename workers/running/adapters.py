@@ -62,7 +62,8 @@ class AdaptedRun:
         closed, attempt.closed = attempt.closed, None
         try:
             if attempt.block is None:
-                with self._ctx.transaction():
+                (opened := self._ctx.transaction()).traces.busy = True  # so it stays open
+                with opened:
                     pass
             block: Any = attempt.block
             try:

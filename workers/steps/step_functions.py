@@ -28,6 +28,7 @@ from rota.sched.store.transaction import Steps as Statements
 from rota.sched.store.transaction import Transaction, Work, run_now
 from rota.workers.attempts.attempt import Attempt, Commit, Halt
 from rota.workers.attempts.handover import NOTHING
+from rota.workers.commits.ended_blocks import note_dropped
 from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.runtime.outlasting import outlasting
 from rota.workers.steps.step_failures import StepStoppedError
@@ -185,6 +186,7 @@ class StepAttempt:
         except BaseException as error:
             with TURN:
                 self.commit = "confirmed"  # so a thread that is still inside a block rolls it back
+                note_dropped(self, error)  # type: ignore[arg-type]
             if self.block is not None and self.block.ended and not isinstance(error, GeneratorExit):
                 yield self.block.finish(error, awaited=self.awaited)
             raise

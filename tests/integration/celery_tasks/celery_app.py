@@ -39,6 +39,9 @@ class Step(bootsteps.StartStopStep):
     def start(self, _):
         note("bootstep", os.getpid())
 
+    def stop(self, _):
+        note("bootstep_stopped")
+
 
 @shared_task(name="shop.pid")
 def pid():
@@ -151,6 +154,7 @@ if "FOLDER" in os.environ:
     app.steps["consumer"].add(Step)
     for name in ("worker_ready", "worker_process_init", "worker_shutting_down", "worker_shutdown"):
         getattr(signals, name).connect(lambda name=name, **_: note(name, os.getpid()), weak=False)
+    signals.task_received.connect(lambda request, **_: note("received", request.id), weak=False)
 
 native = rota.App("native")
 

@@ -247,6 +247,23 @@ def test_a_worker_that_waits_for_its_last_task_obeys_a_cancel(project, command):
     assert (project.outcome(last), worker.wait(BOUND), last.state) == ("cancelled", 0, "REVOKED")
 
 
+def test_a_warm_shutdown_stores_the_end_of_a_task_that_its_process_has_not_acknowledged_yet(project):
+    fleet, worker = project.fleet, project.start("celery", "--concurrency", "1")
+    os.kill(pool := project.ended(shop.pid.delay()), signal.SIGSTOP)
+    try:
+        task = shop.pid.delay()
+        fleet.until("the task to arrive", lambda: [task.id] in project.notes("received"))
+        for _ in range(2):  # each answer takes a turn of the worker's loop, which writes the task to the pool
+            assert project.celery.control.ping(timeout=BOUND, limit=1)
+        worker.send_signal(signal.SIGTERM)
+        fleet.until("the end of the consumer", lambda: project.notes("bootstep_stopped"))
+    finally:
+        os.kill(pool, signal.SIGCONT)
+    assert (worker.wait(BOUND), task.result) == (0, pool)
+    with Client.open(fleet.store) as client:
+        assert client.get(task.id).state == "succeeded"
+
+
 def test_only_a_task_that_has_started_dies_with_its_worker(project):
     fleet, worker = project.fleet, project.start("celery", "--concurrency", "1")
     assert project.ended((shop.pay.s() | shop.total.s()).delay()) == 7

@@ -799,10 +799,10 @@ def test_a_pooler_gets_its_session_back_without_a_trace_and_keeps_the_settings_o
 @on("sqlite")
 @pytest.mark.parametrize("what", ["table temp.mine (n)", "temp view mine as select 1"])
 def test_no_temporary_object_of_sqlite_reaches_the_next_run(handler, what):
-    for _ in range(2):
+    for n in range(2):
         handler.ctx, handler.attempt = handler.begin()
-        handler.run(lambda c: c.execute(sa.text(f"create {what}")))
-        assert handler.outcome == ("succeeded", [])
+        handler.run(lambda c: (c.execute(sa.text(f"create {what}")), insert(c, n)))
+        assert handler.outcome == ("succeeded", [*range(n + 1)])
 
 
 @on(POSTGRES)

@@ -227,11 +227,21 @@ async def test_only_a_lost_commit_response_leaves_the_outcome_unknown(house, for
         assert (attempt.commit, effects(house)) == ("sent", 1)
 
 
-async def test_a_run_can_have_only_one_transaction(house):
+@pytest.mark.parametrize("way", ["sync", "async"])
+async def test_raw_and_other_blocks_continue_each_other(house, way):
+    async with context(house) as (ctx, attempt):
+        for form in (way, f"{way} raw", way):
+            await block(ctx, form)
+        assert effects(house) == 0
+        await write(ctx, f"{way} raw")
+        assert (effects(house), attempt.completed) == (4, True)
+
+
+async def test_an_async_block_cannot_continue_a_sync_one(house):
     async with context(house) as (ctx, attempt):
         await block(ctx, "sync")
-        with pytest.raises(Refused, match="opens a second transaction block") as raised:
-            await block(ctx, "sync")
+        with pytest.raises(Refused, match="use the same form for both blocks") as raised:
+            await block(ctx, "async")
         await run_awaited(conclude(attempt, None, raised.value, awaited=True))
         assert (effects(house), judge(attempt, None, raised.value, 0.0).kind) == (0, "dead")
 

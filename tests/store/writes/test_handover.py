@@ -54,7 +54,7 @@ async def test_nothing_repeats_a_run_that_a_worker_of_0_6_has_failed_after_its_c
         assert client.backfill("hourly", ctx.scheduled_for, ctx.scheduled_for).runs == []
 
 
-def test_the_sandbox_reports_a_block_in_a_loop(caplog):
+def test_the_sandbox_reports_a_checkpoint_after_a_block_that_waits_for_the_return(caplog):
     app, deaths = App("payroll"), []
 
     @app.on_dead
@@ -63,9 +63,9 @@ def test_the_sandbox_reports_a_block_in_a_loop(caplog):
 
     @app.handler
     def pay_all(ctx: Context) -> None:
-        for _ in range(2):
-            with ctx.transaction():
-                pass
+        for checkpoint in (..., 1):
+            with ctx.transaction(checkpoint=checkpoint):
+                ctx.follow(pay_all.call())
 
     with Sandbox(app) as sandbox:
         sandbox.client.submit(pay_all.call())
@@ -255,7 +255,7 @@ async def test_a_variable_of_a_trigger_does_not_reach_the_other_runs(worker, pla
 async def test_people_see_the_progress_of_a_block_and_it_still_commits(worker, place, level):
     (ctx,), house = worker.begin(), worker.house
     with ctx.transaction() as connection:
-        connection.exec_driver_sql(f"set transaction isolation level {level}; select 1")
+        connection.exec_driver_sql(f"set transaction isolation level {level}; insert into charge (id) values (1)")
         report = End(ctx._attempt.run.key, ctx.fence, "progress", result='{"fraction": 0.5}')
         assert house.run(place.store.settle([report])) == {}
         assert house.shown(ctx.job_id).runs[0]["progress"]["fraction"] == 0.5

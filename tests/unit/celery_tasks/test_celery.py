@@ -1360,7 +1360,7 @@ def test_a_block_in_a_hook_is_refused_and_commits_no_write_of_a_task_that_has_no
 
 
 @pytest.mark.parametrize(
-    ("end", "notes"), [("return", ["first", "second"]), ("failure", ["first"]), ("rollback", ["first", "second"])]
+    ("end", "notes"), [("return", ["first", "second"]), ("failure", []), ("rollback", ["first", "second"])]
 )
 def test_a_block_commits_a_write_together_with_the_tasks_that_were_sent_since(celery, start, end, notes):
     @celery.task(shared=False, acks_late=True)
@@ -1423,7 +1423,7 @@ def test_the_ignore_result_of_a_call_leaves_the_result_for_jobs_that_need_it(cel
     assert box.client.wait(result.id) == 3
 
 
-def test_a_task_of_a_hook_does_not_overtake_those_that_the_failed_task_has_sent_after_a_write(celery, start):
+def test_a_failure_discards_only_the_tasks_that_were_sent_after_a_write(celery, start):
     def send(text):
         celery.note.apply_async([text], order_key="one")
 
@@ -1432,14 +1432,32 @@ def test_a_task_of_a_hook_does_not_overtake_those_that_the_failed_task_has_sent_
 
     @celery.task(shared=False, on_failure=on_failure)
     def charge():
-        rota.current_run().write("insert into charge values (1)")
         send("first")
+        rota.current_run().write("insert into charge values (1)")
+        send("receipt")
         raise ValueError
 
     box = start()
     charge.delay()
     box.advance("1m")
     assert [args[0] for args, _ in celery.calls] == ["first", "second"]
+
+
+@pytest.mark.parametrize("args", [None, [2]], ids=["next attempt", "new job"])
+def test_a_retry_discards_the_tasks_that_were_sent_after_a_write(celery, start, args):
+    @celery.task(bind=True, shared=False)
+    def charge(self, _):
+        rota.current_run().write("insert into charge values (1)")
+        celery.note.delay(self.request.retries)
+        if not self.request.retries:
+            raise self.retry(args=args, countdown=1)
+
+    box = start()
+    with box.transaction() as connection:
+        connection.execute(text("create table charge (id int)"))
+    charge.delay(1)
+    box.advance("1m")
+    assert noted(celery) == [1]
 
 
 @pytest.mark.parametrize("fails", ["call", "caller"])

@@ -114,7 +114,77 @@ def test_a_snooze_after_a_block_is_refused(shop):
         raise Snooze(1)
 
     assert (shop.run(poll), shop.rows) == (["dead"], [])
-    assert "Snooze comes after a transaction block" in shop.reasons[0]
+    assert "Snooze would discard a transaction block" in shop.reasons[0]
+
+
+def in_place(ctx, place, body):
+    if place == "step":
+        ctx.step("work", body)
+    elif place == "handler":
+        body()
+    else:
+        if place == "later block":
+            with ctx.transaction() as connection:
+                insert(connection)
+        with ctx.transaction(**{"checkpoint": 1} if place == "chunk" else {}):
+            body()
+
+
+PLACES = pytest.mark.parametrize("place", ["handler", "step", "block", "later block", "chunk"])
+
+
+@PLACES
+@pytest.mark.parametrize("request_", [Snooze, Cancel])
+def test_a_snooze_or_cancel_that_would_discard_a_call_is_refused(shop, place, request_):
+    def ship(ctx: Context) -> None:
+        def body():
+            ctx.write(INSERT, {"n": 1})
+            shop.follow(ctx, 2)
+            raise request_("5s")
+
+        in_place(ctx, place, body)
+
+    assert (shop.run(ship), shop.rows, shop.jobs) == (["dead"], [], [])
+    lost = "1 statement of ctx.write and 1 follow-up job (later)"
+    assert f"{request_.__name__} would discard {lost}" in shop.reasons[0]
+
+
+@pytest.mark.parametrize("place", ["handler", "step", "block"])
+@pytest.mark.parametrize("error", [Cancel, asyncio.CancelledError])
+def test_a_requested_cancel_discards_the_calls_and_says_so(shop, place, error):
+    def ship(ctx: Context) -> None:
+        def body():
+            shop.follow(ctx, 2)
+            ctx._whole.cancelled = True
+            raise error
+
+        in_place(ctx, place, body)
+
+    app = shop.app
+    with Sandbox(app) as box:
+        job = box.client.submit(app.handler(ship).call())
+        assert [run.outcome for run in box.run_due()] == ["cancelled"]
+        (entry,) = box.client.get(job).history[0]["errors"]
+        assert (entry["message"], [*box.client.jobs()]) == ("the cancel has discarded 1 follow-up job (later)", [])
+
+
+def test_a_block_that_has_only_read_may_come_before_a_snooze_a_step_and_a_chunk(shop):
+    def read(ctx):
+        with ctx.transaction() as connection:
+            connection.execute(sa.text("select * from item"))
+
+    def poll(ctx: Context) -> None:
+        read(ctx)
+        ctx.step("first", lambda: read(ctx))
+        read(ctx)
+        ctx.step("second", ctx.write, INSERT, {"n": 1})
+        if (tries := shop.tries) < 2:
+            shop.tries += 1
+            raise Snooze(1)
+        with ctx.transaction(checkpoint=1) as connection:
+            insert(connection, tries)
+
+    assert (shop.run(poll), shop.rows) == (["snooze", "snooze", "succeeded"], [1, 2])
 
 
 def test_a_sync_handler_cannot_leave_a_block_to_an_event_loop_that_has_closed(shop):

@@ -25,13 +25,16 @@ from rota.sched.base.errors import NotFound, ResultLost, RotaError, Unreachable
 from rota.sched.base.replacements import replace
 from rota.sched.client import default
 from rota.sched.handlers.exceptions import NoRetry
-from rota.workers.commits.ended_blocks import rolled_back_by
 from rota.workers.hosted.reports import SUCCEEDED
 from rota.workers.running.adapters import AdaptedRun
 lazy from rota.sched.base.ids import RunKey
 
 log = logging.getLogger("rota.celery")
 IN_HOOK = "write in the task itself, or let the hook use a connection of its own"
+_RETRY_AFTER_BLOCK = (
+    "self.retry() comes after a transaction block, which commits only when the task returns, so nothing was committed: "
+    "give the block checkpoint=..., or pass the error to self.retry(exc=...)"
+)
 
 
 def commit(
@@ -53,6 +56,14 @@ def commit(
     once = partial(run.commit, text, submit)
     once() if run.attempt.block else sending.despite_outage(once)  # an outage loses the writes of a block
     run.close(IN_HOOK)
+
+
+def discard(sender: sending.Sender) -> None:
+    """Discards the writes that a task has not committed, together with the tasks that it has sent since. Refuses further writes."""
+    had_writes = sender.uncommitted
+    AdaptedRun(sender.ctx).close(IN_HOOK)
+    if had_writes:
+        sender.later = [*filter(sender.is_continued_by, sender.later)]
 
 
 def committed(text: str | None) -> dict[str, Any] | None:
@@ -175,10 +186,10 @@ def _after_exception(init: Callable[..., None], info: Any, state: str, retval: A
     refused = state == states.RETRY and sender.attempt.block and getattr(retval, "exc", None) is None
     if state == states.IGNORED:
         sender.on_ignore()
-    AdaptedRun(sender.ctx).close(IN_HOOK)
+    discard(sender)
     if refused:
         try:
-            raise rolled_back_by("self.retry()")
+            raise NoRetry(_RETRY_AFTER_BLOCK)  # noqa: TRY301
         except NoRetry as error:  # it now has a traceback
             sender.own, sender.retry_refused, info.state, info.retval = [], True, states.FAILURE, error
 

@@ -111,6 +111,9 @@ class Intake:
         self._end_reader()
         self.feeder.transport, self._thread = self._consumer.connection.transport, threading.get_ident()
         self.feeder.transport.intake = self
+        # When its consumer closes, Celery flushes the pool: it forgets each task that no process has acknowledged yet,
+        # and expects a redelivery. But a process may already have the task, so Rota needs its outcome.
+        self._pool.flush = None
         adoption.apply_schedules(self._celery)
 
     def attach(self, hub: Any) -> None:

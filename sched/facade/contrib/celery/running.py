@@ -106,7 +106,7 @@ def _run(task: Any, ctx: Any, traced: Traced) -> Any:
 
     def on_ignore() -> None:
         try:
-            _continue_as_others(sender, adapted)
+            _continue_as_others(sender)
         except Exception as error:  # noqa: BLE001 - Celery would report it as the task's failure
             errors.append(error)
 
@@ -130,19 +130,19 @@ def _run(task: Any, ctx: Any, traced: Traced) -> Any:
         SENDER.reset(before)
     if errors:
         raise errors[0]
-    return _end(task, sender, adapted, traced.outcome)
+    return _end(task, sender, traced.outcome)
 
 
-def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any]) -> Any:
+def _end(task: Any, sender: Sender, outcome: Sequence[Any]) -> Any:
     attempt, (failed, value, _) = sender.attempt, outcome
     error = ends.error_of(value) if failed else None
     if error is not None and sender.resumes and not isinstance(error, Ignore):
         raise Unreachable(f"the task may have committed, so the next attempt finishes the run: {error!r}") from error
-    adapted.close(commits.IN_HOOK)  # as in Celery, the messages of a failed task are still sent
+    commits.discard(sender)
     retries = sender.own if isinstance(error, Retry) else []
     again = next((sent for sent in retries if is_next_attempt(task, attempt, sender.request, sent)), None)
     if isinstance(error, Retry) and again is None:
-        _continue_as_others(sender, adapted)
+        _continue_as_others(sender)
     else:
         _send_rest(sender, [each for each in sender.own if each is not again], continues=False)
     if again is not None:
@@ -161,11 +161,11 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
     return None if task.ignore_result or sender.result is None else for_history(sender.result[0], value)
 
 
-def _continue_as_others(sender: Sender, adapted: AdaptedRun) -> None:
+def _continue_as_others(sender: Sender) -> None:
     """Ends a task that has no result, because it has raised Ignore, or continues as other jobs. A cancelled task does not continue."""
     continues = sender.own or any(map(sender.is_continued_by, sender.later))
     if continues and (why := sending.despite_outage(partial(cancels.cancel_reason, sender.ctx.job_id))):
-        adapted.close(commits.IN_HOOK)
+        commits.discard(sender)
         sender.later = [sent for sent in sender.later if not sender.is_continued_by(sent)]
         _send_rest(sender, [], continues=False)
         raise Cancel(why)

@@ -97,7 +97,7 @@ def _read(arguments: Mapping[str, Any], content_type: str) -> messages.Message:
 class Sender:
     """The state of a running task that decides what happens to the messages it sends.
 
-    `running.py` stores the deferred messages when the task ends.
+    `running.py` stores the deferred messages when the task ends. Those that follow a write share its fate.
 
     request: the fields of Celery's request.
     own: the deferred messages that have the task's own id: its retry, or its replacement.
@@ -147,7 +147,7 @@ class Sender:
         replaces = self.result is None and sent.nesting > (self.request.get(_NESTING) or 0)
         return sent.task_id == self.task_id or replaces
 
-    def store_deferred(self, block: ExitStack | None = None) -> None:
+    def store_deferred(self, block: ExitStack) -> None:
         """Stores the deferred messages, except those that continue the task. If their `block` rolls back, they are deferred again."""
         if deferred := [sent for sent in self.later if not self.is_continued_by(sent)]:
             submit(deferred, repeated=self.repeats)
@@ -156,8 +156,7 @@ class Sender:
         def defer_again(failed: object, *_: object) -> None:
             self.later[:0] = deferred if failed else []
 
-        if block is not None:
-            block.push(defer_again)
+        block.push(defer_again)
 
     def in_its_place(self, sent: Sent) -> Sent:
         """Lets the job that continues this task keep the task's position among the jobs of its order key.
@@ -207,9 +206,6 @@ def send(*batch: Sent) -> None:
     if sender.pending or any(map(sender.is_continued_by, others)):
         sender.later += others
     else:
-        # The writes of the deferred messages are discarded or committed by now, and these messages have to come first.
-        if sender.later and not any(transaction()):
-            sender.store_deferred()
         _submit_even_if_lost(others, sender)
     sender.own += [sent for sent in batch if sent.task_id == sender.task_id]
 

@@ -8,7 +8,7 @@ import inspect
 import re
 import threading
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, closing, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from typing import Any, overload
 from weakref import WeakKeyDictionary
@@ -54,7 +54,8 @@ def atomic(first: Any = None, /, *, using: str | None = None, checkpoint: Any = 
             with atomic():
                 Account.objects.filter(id=account_id).update(cents=F("cents") + cents)
 
-    In a run, the transaction commits when the handler or step returns, unless it has a `checkpoint`. Outside a run, for example when a test calls the handler, it is a plain `transaction.atomic`.
+    In a run, the transaction commits when the handler or step returns, unless it has a `checkpoint` or has only read.
+    Outside a run, for example when a test calls the handler, it is a plain `transaction.atomic`.
 
     Args:
         first: the context of the run. Only a thread that the handler has started needs it.
@@ -212,14 +213,42 @@ class DjangoTransaction(HandlerTransaction):
     def _enter_block(self) -> None:
         """Enters Django's outermost atomic block. Inside it, Django itself refuses `commit()` and `rollback()`."""
         if borrowed.in_transaction(self.database):
-            raise Refused(
-                f"atomic() is inside another transaction on {self.database.alias!r}, whose rollback would undo the run's "
-                "completion: make it the outermost block, and use transaction.atomic() inside it"
-            )
+            raise self._not_outermost()
         self._in_test = self.database.in_atomic_block
         self._endings.enter_context(borrowed.write_transaction(self.database))
         if not self._in_test:
             self._endings.callback(self._hold_callbacks)
+        self._depth, self._known_callbacks = len(self.database.atomic_blocks), len(self.database.run_on_commit)
+        self.traces.begin(self.database.vendor, self._rows, nested=self._in_test or self.database.vendor == "mysql")
+
+    def _not_outermost(self) -> Refused:
+        return Refused(
+            f"atomic() is inside another transaction on {self.database.alias!r}, whose rollback would undo the run's "
+            "completion: make it the outermost block, and use transaction.atomic() inside it"
+        )
+
+    def _rows(self, query: str) -> list[Any]:
+        """Uses the driver's cursor, so that a test which counts Django's queries does not see this one."""
+        with self.database.wrap_database_errors, closing(self.database.connection.cursor()) as cursor:
+            cursor.execute(query)
+            return list(cursor.fetchall())
+
+    def _has_calls(self) -> bool:
+        return super()._has_calls() or len(self.database.run_on_commit) > self._known_callbacks
+
+    def _form(self) -> str:
+        return f"atomic() on {self.database.alias!r}"
+
+    def _savepoint(self, endings: ExitStack) -> None:
+        """A later block in another thread borrows the connection of the first."""
+        alias, own = self.database.alias, connections[self.database.alias]
+        if len(self.database.atomic_blocks) > self._depth or (
+            own is not self.database and borrowed.in_transaction(own)
+        ):
+            raise self._not_outermost()
+        connections[alias] = self.database
+        endings.callback(connections.__setitem__, alias, own)
+        endings.enter_context(transaction.atomic(alias))
 
     def _hold_callbacks(self) -> None:
         self._callbacks, self.database.run_on_commit = self.database.run_on_commit, []
@@ -294,6 +323,10 @@ class SandboxTransaction(DjangoTransaction):
     def _begin(self) -> Work[None]:
         yield from HandlerTransaction._begin(self)  # noqa: SLF001 - a base class
         self._enter_block()
+
+    def _savepoint(self, endings: ExitStack) -> None:
+        HandlerTransaction._savepoint(self, endings)  # noqa: SLF001 - as above
+        super()._savepoint(endings)
 
 
 # The rest of this module inspects Django's statements while a handler has a transaction open. It refuses a commit or

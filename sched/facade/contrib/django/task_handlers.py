@@ -74,9 +74,8 @@ def _run(ctx: RunContext, task: Any, alias: str) -> Any:
     try:
         send("task_started", sender, result)
         context = [base.TaskContext(task_result=result)] if task.takes_context else []
-        value = _storable(run, task.call(*context, *result.args, **result.kwargs))
+        value = _call(run, task, *context, *result.args, **result.kwargs)
     except BaseException as error:
-        run.roll_back(error)  # before the receivers, whose writes may use the same connection
         cause = error.__cause__ if isinstance(error, _UnstorableError) else error
         path = f"{type(cause).__module__}.{type(cause).__qualname__}"
         vars(error)[DETAILS] = {"class": path, "worker": str(row["owner"]), "begun_at": row["begun_at"]}
@@ -88,6 +87,14 @@ def _run(ctx: RunContext, task: Any, alias: str) -> Any:
     task_results.change(result, _return_value=value)
     _finish(sender, result, base.TaskResultStatus.SUCCESSFUL)
     return value
+
+
+def _call(run: AdaptedRun, task: Any, /, *args: Any, **kwargs: Any) -> Any:
+    try:
+        return _storable(run, task.call(*args, **kwargs))
+    except BaseException as error:
+        run.roll_back(error)  # before the receivers, whose writes may use the same connection
+        raise
 
 
 class _UnstorableError(NoRetry):
