@@ -140,7 +140,7 @@ class Model:
     def has_writes(self):
         return bool(self.writes or self.follows or self.submits)
 
-    def run(self, steps):
+    def run(self, steps):  # noqa: C901 - one branch for each kind
         for kind, *more in steps:
             if kind == "block":
                 self.block(*more)

@@ -418,6 +418,13 @@ def test_the_code_after_a_block_commits_and_rolls_back_with_it(till):
     assert (run(till, "fails_after_its_block"), till.entries()) == (2, ["after the block", "in the block"])
 
 
+@pytest.mark.parametrize("threads", [False, True])
+def test_later_blocks_continue_the_first_and_an_error_undoes_only_its_own_block(till, threads):
+    run(till, "several_blocks", threads=threads)
+    wanted = [f"{text}{kind}" for text in ("first", "last") for kind in ("", " callback", " job")]
+    until(lambda: till.entries() == wanted, "the jobs of the callbacks", report=till.entries)
+
+
 @pytest.mark.tier("core")
 @pytest.mark.parametrize(
     ("how", "reason"),

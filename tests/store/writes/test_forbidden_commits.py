@@ -801,7 +801,7 @@ def test_a_pooler_gets_its_session_back_without_a_trace_and_keeps_the_settings_o
 def test_no_temporary_object_of_sqlite_reaches_the_next_run(handler, what):
     for n in range(2):
         handler.ctx, handler.attempt = handler.begin()
-        handler.run(lambda c: (c.execute(sa.text(f"create {what}")), insert(c, n)))
+        handler.run(lambda c, n=n: (c.execute(sa.text(f"create {what}")), insert(c, n)))
         assert handler.outcome == ("succeeded", [*range(n + 1)])
 
 

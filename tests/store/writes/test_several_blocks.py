@@ -1,5 +1,7 @@
 """On every store, a block that has neither written nor locked ends at its `with`, and a later block continues any other."""
 
+# ruff: noqa: F811 - the fixture `handler`
+
 from __future__ import annotations
 
 from contextlib import suppress

@@ -186,6 +186,16 @@ class Handlers(TestCase):
         await sync_to_async(self.sandbox.run_due)()
         assert await Entry.objects.acount() == 1
 
+    def test_a_block_that_only_reads_ends_although_the_test_has_written(self):
+        jobs.write("fixture")
+        jobs.polls.call().submit()
+        assert [run.outcome for run in self.sandbox.run_due()] == ["snooze"]
+
+    def test_later_blocks_continue_the_first(self):
+        jobs.several_blocks.call(threads=False).submit()
+        self.sandbox.run_due()
+        assert {text for text in entries() if "callback" not in text} == {"first", "first job", "last", "last job"}
+
     def test_a_failed_attempt_leaves_nothing(self):
         jobs.misuse.call("raise").submit()
         assert [run.outcome for run in self.sandbox.run_due()] == ["dead"]

@@ -9,7 +9,7 @@ from unittest import mock
 
 from asgiref.sync import sync_to_async
 from django.db import IntegrityError, connection, transaction
-from rota import Retry, Superseded
+from rota import Retry, Snooze, Superseded
 from rota.contrib.django import atomic
 
 from django_till.app import app
@@ -114,6 +114,29 @@ def fails_after_its_block(ctx) -> int:
     if ctx.attempt == 1:
         raise ValueError
     return Entry.objects.count()
+
+
+@app.handler(retry=ONCE)
+def polls() -> None:
+    with atomic():
+        ready = Entry.objects.filter(text="ready").exists()
+    if not ready:
+        raise Snooze(1)
+
+
+@app.handler(retry=ONCE)
+def several_blocks(ctx, *, threads: bool) -> None:
+    def block(text):
+        with suppress(ValueError), atomic(ctx):
+            write(text)
+            ctx.submit(note.call(f"{text} job"))
+            transaction.on_commit(lambda: write(f"{text} callback"))
+            if text == "lost":
+                raise ValueError
+
+    for text in ("first", "lost", "last"):
+        with ThreadPoolExecutor() as pool:
+            pool.submit(block, text).result() if threads else block(text)
 
 
 @app.handler(retry=AGAIN)
