@@ -821,8 +821,8 @@ def test_a_link_of_a_replacing_chain_sends_the_next_as_any_link_does(celery, sta
 
     @celery.task(bind=True, shared=False, acks_late=True)
     def link(self):
-        with rota.current_run().transaction():
-            pass
+        with rota.current_run().transaction() as connection:
+            connection.execute(text("create table charge (id int)"))
         if trouble == "cancel":
             box.client.cancel(self.request.id)
         return 7
