@@ -138,8 +138,8 @@ async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912, PLR0915 - one f
 
 
 def commit(ctx):
-    with ctx.transaction():
-        pass
+    with ctx.transaction() as connection:
+        connection.exec_driver_sql("select pg_advisory_xact_lock_shared(1)")  # so the block stays open
 
 
 async def in_place(function, *args):

@@ -57,8 +57,8 @@ def goes_on_after_its_block(ctx: Context, then: str) -> str:
     """Fails once, then ends a block, and returns or raises afterwards."""
     if ctx.attempt == 1:
         raise RuntimeError("before")
-    with ctx.transaction():
-        pass
+    with ctx.transaction() as connection:
+        connection.exec_driver_sql("select pg_advisory_xact_lock_shared(1)")  # so the block stays open
     if then == "raise":
         raise RuntimeError("after the block")
     return "late result"
