@@ -176,10 +176,10 @@ class HandlerTransaction(Joined):
         attempt = self._attempt
         if attempt.step is None:
             attempt.had_block = True
-        if self._checkpoint is not None and attempt.steps and attempt.step is None:
-            attempt.steps.before_effect(opens_block=True)
-            if not attempt.block:
-                attempt.steps.note_effect(stores=True, by="portion")
+            if attempt.steps:
+                attempt.steps.before_effect(opens_block=True)
+        if self._checkpoint is not None and attempt.steps and attempt.step is None and not attempt.block:
+            attempt.steps.note_effect(stores=True, by="portion")
         with TURN:
             refuse_if_over(attempt, self.pools)
             if (first := cast("HandlerTransaction | None", attempt.block)) is not None:
@@ -253,8 +253,6 @@ class HandlerTransaction(Joined):
             if self._checkpoint is None:
                 yield from self._write_pending()  # so the handler gets the errors of these statements
             if self._checkpoint is None and not (yield from self._ends_idle()):
-                if attempt.steps and attempt.step is None:
-                    attempt.steps.before_effect(opens_block=True)
                 with TURN:
                     if self._is_left:
                         refuse_if_over(attempt, self.pools)

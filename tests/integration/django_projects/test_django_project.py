@@ -411,7 +411,8 @@ def test_each_step_commits_with_its_checkpoint(till):
 
 def test_a_callback_that_fails_does_not_repeat_the_run(till):
     run(till, "callback_fails")
-    assert (till.entries(), "one of its on_commit functions has failed" in till.log.read_text()) == (["once"], True)
+    until(lambda: "one of its on_commit functions has failed" in till.log.read_text(), "the log, after the commit")
+    assert till.entries() == ["once"]
 
 
 def test_the_code_after_a_block_commits_and_rolls_back_with_it(till):
