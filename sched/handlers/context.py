@@ -299,7 +299,9 @@ class Context(Protocol):
         """Opens a database transaction that commits the handler's writes together with the run's completion.
 
         Use `with` in a sync handler and `async with` in an async one. The transaction commits when the handler returns, and
-        rolls back if the block or the handler raises. The handler has 30 seconds to return after the block. An ORM session on the connection may commit and roll back as usual.
+        rolls back if the block or the handler raises. The handler has 30 seconds to return after the block, and a later block
+        continues it. But a block that has neither written nor locked ends at its `with`.
+        An ORM session on the connection may commit and roll back as usual.
         Inside a step, a block without `checkpoint` commits with the step's result instead, and the run goes on.
 
         Args:
@@ -310,7 +312,7 @@ class Context(Protocol):
 
         Raises:
             Superseded: the run was taken from this attempt, so nothing was committed.
-            Refused: an earlier block has no `checkpoint` or is still open, or the handler tried to commit or roll back by itself.
+            Refused: another block is open, an earlier one that has written is followed by a `checkpoint`, or the handler tried to commit or roll back by itself.
             UsageError: `raw` is set, but the store is not Postgres.
         """
 

@@ -64,7 +64,8 @@ class UnknownArgument(NoRetry):
 class Cancel(Exception):  # noqa: N818
     """Raise this in a handler if the work is no longer needed. The run ends as cancelled, which does not count as a failure.
 
-    If `ctx.transaction()` has already completed the run, the run stays succeeded.
+    A transaction block that has ended still commits. Without one, a pending `ctx.write` or `ctx.follow` makes the run dead,
+    unless a user has requested the cancel.
 
     Args:
         reason: the reason, as `rota runs --history` shows it.
@@ -83,6 +84,8 @@ class _Delay(Exception):  # noqa: N818
 
 class Snooze(_Delay):
     """Raise this in a handler to run again later. This does not use up an attempt.
+
+    If the handler has writes or follow-up jobs that are not committed, the run is dead instead.
 
     Args:
         seconds: the delay, in seconds, as a timedelta, or as text such as "5m".

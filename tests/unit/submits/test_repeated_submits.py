@@ -240,7 +240,7 @@ def test_a_signal_commits_with_the_block(shop):
     def send(ctx: Context):
         receiver = ctx.submit(shop.pay.call(1), LATER, key="receiver")
         with ctx.transaction():
-            pass
+            ctx.follow(shop.pay.call(2), LATER)
         shop.app.client.signal(receiver, "paid", ctx.attempt)
         shop.fail(1)
 
