@@ -411,11 +411,19 @@ def test_each_step_commits_with_its_checkpoint(till):
 
 def test_a_callback_that_fails_does_not_repeat_the_run(till):
     run(till, "callback_fails")
-    assert (till.entries(), "one of its on_commit functions has failed" in till.log.read_text()) == (["once"], True)
+    until(lambda: "one of its on_commit functions has failed" in till.log.read_text(), "the log, after the commit")
+    assert till.entries() == ["once"]
 
 
 def test_the_code_after_a_block_commits_and_rolls_back_with_it(till):
     assert (run(till, "fails_after_its_block"), till.entries()) == (2, ["after the block", "in the block"])
+
+
+@pytest.mark.parametrize("threads", [False, True])
+def test_later_blocks_continue_the_first_and_an_error_undoes_only_its_own_block(till, threads):
+    run(till, "several_blocks", threads=threads)
+    wanted = [f"{text}{kind}" for text in ("first", "last") for kind in ("", " callback", " job")]
+    until(lambda: till.entries() == wanted, "the jobs of the callbacks", report=till.entries)
 
 
 @pytest.mark.tier("core")
