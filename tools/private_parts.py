@@ -128,6 +128,8 @@ PARTS = (
          "Rota wraps the callbacks of the pool, and has to know how Celery has handled the end of a task."),
     Part("celery.worker.consumer.consumer:Consumer", "Blueprint",
          "A transport cannot add a bootstep to the apps that use it, so Rota's is one of the default steps."),
+    Part("celery.concurrency.base:BasePool", "flush",
+         "At a shutdown, Celery forgets the tasks that its pool has not acknowledged, although they run. Rota turns that off in its workers."),
     Part("celery.worker.consumer.mingle:Mingle", "compatible_transports",
          "Workers greet each other only on the transports that this set names."),
     Part("kombu.transport.virtual.base:Channel", "_get _put _size _purge _inplace_augment_message _tag_to_queue",

@@ -426,7 +426,7 @@ class App:
         return function
 
     def mask[Mask: Callable[[str], str]](self, function: Mask) -> Mask:
-        """Registers a function that hides secrets in the logs, errors and tracebacks that Rota stores or shows.
+        """Registers a function that hides secrets in the logs, errors, progress notes and spans that Rota stores or exports.
 
             import re
 
