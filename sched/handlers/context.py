@@ -299,7 +299,9 @@ class Context(Protocol):
         """Opens a database transaction that commits the handler's writes together with the run's completion.
 
         Use `with` in a sync handler and `async with` in an async one. The transaction commits when the handler returns, and
-        rolls back if the block or the handler raises. The handler has 30 seconds to return after the block. An ORM session on the connection may commit and roll back as usual.
+        rolls back if the block or the handler raises. The handler has 30 seconds to return after the block, and a later block
+        continues it. But a block that has neither written nor locked ends at its `with`.
+        An ORM session on the connection may commit and roll back as usual.
         Inside a step, a block without `checkpoint` commits with the step's result instead, and the run goes on.
 
         Args:
@@ -310,7 +312,7 @@ class Context(Protocol):
 
         Raises:
             Superseded: the run was taken from this attempt, so nothing was committed.
-            Refused: an earlier block has no `checkpoint` or is still open, or the handler tried to commit or roll back by itself.
+            Refused: another block is open, an earlier one that has written is followed by a `checkpoint`, or the handler tried to commit or roll back by itself.
             UsageError: `raw` is set, but the store is not Postgres.
         """
 
@@ -346,7 +348,7 @@ class Context(Protocol):
 
         Args:
             fraction: the part of the work that is done, from 0 to 1.
-            note: a short text for people.
+            note: a short text for people. Rota masks its secrets, as in a log.
         """
 
     def emit(self, value: Any) -> None:
@@ -356,7 +358,7 @@ class Context(Protocol):
         value. If a step or an attempt runs again, readers forget the values that it has emitted since its checkpoint.
 
         A value can have 1 MiB of JSON, and a stream a million values and 64 MiB. Beyond that, and for a value that is not JSON,
-        this raises NoRetry.
+        this raises NoRetry. A run whose stream is full is dead, even if it catches that. The job's secret arguments become `***`.
         """
 
     def checkpoint(self, value: Any) -> None:
