@@ -39,7 +39,7 @@ EVIL = "<img src=x onerror=alert(2)>\"'{{1234*5678}}"
 LONG = "https://billing.example.com/" + "averylongword" * 8
 MISSED = """
 insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, queue, handler, args, attempt, losses, due_at, claimed_at)
-select now(), id, at, case when n = 4 then 'succeeded' when n = 6 then 'cancelled' else 'skipped' end,
+select now(), id, at, case when n = 4 then 'succeeded' when n = 6 then 'expired' else 'skipped' end,
   case when n = 4 then null when n = 6 then %s else 'overlap: this tick was skipped' end, queue, handler, args, 0, 0, at, at
 from rota.job, lateral (select n, scheduled_for - n * interval '1 h' as at from generate_series(3, 6) n) x where name = 'hourly'
 """

@@ -163,7 +163,9 @@ def test_a_schedule_offers_the_backfill_of_its_gaps(place):
     with Client.open(place.url) as client:
         job, scheduler = client.submit(send(), every("1s"), name="often").id, house.join()
         run, *_ = until(lambda: house.claim(scheduler), "a tick")
-        client.cancel(f"{job}@{run.scheduled_for}", reason=ODD)
+        client.cancel(
+            f"{job}@{run.scheduled_for}", by="overlap=cancel_other", reason=ODD
+        )  # a person's cancel leaves no gap
     shown = page(place.url, "/job", "id=often")
     assert re.search(f"1 tick was missed .* cancelled: .*{ODD} Backfill", text(shown))
     (question,) = re.findall(r'href="/do\?(do=backfill[^"]*)"', shown)
@@ -172,9 +174,7 @@ def test_a_schedule_offers_the_backfill_of_its_gaps(place):
     )
     with Client.open(place.url) as client:
         client.update("often", every("1h"))
-    assert "when the timing of the schedule last changed. Earlier ticks are unknown" in page(
-        place.url, "/job", "id=often"
-    )
+    assert "1 tick was missed" in page(place.url, "/job", "id=often")
 
 
 def buffers(house, statement, values):
@@ -208,7 +208,7 @@ def test_only_a_glance_at_the_gaps_leaves_earlier_history_unread(place):
     house.bed.sql("update rota.history set ended_at = scheduled_for - interval '1 ms'")  # the clock was set back
 
     def reasons(**options):
-        found, _ = house.run(next_batch(place.store, Backfill(job.id, tick, tick, "ann", **options)))
+        found, _ = house.run(next_batch(place.store, Backfill(job.id, tick, tick, "ann", still_wanted=True, **options)))
         return [gap.reason for gap in found.gaps]
 
     assert reasons(dry=True, glance=True) == ["unknown"]
