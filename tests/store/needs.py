@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from rota.sched.base.errors import Conflict, NotFound, Refused, ResultLost, RunFailed
-from rota.sched.base.ids import new_job_id, short
+from rota.sched.base.ids import new_job_id
 from rota.sched.client.client import Client
 from rota.sched.client.members import dead_below, pausing
 from rota.sched.gateway import commands
@@ -593,7 +593,7 @@ def test_a_pause_with_members_reaches_all_depths_and_those_that_are_added(batche
     batches.end("a")
     batches.house.bed.pass_time(70)
     assert batches.start() == []
-    assert f"rota resume {short(last)} --members" in [reason.remedy for reason in batches.client.explain(last)]
+    assert f"rota resume {last} --members" in [reason.remedy for reason in batches.client.explain(last)]
     assert batches.client.resume(last).members == 4
     assert batches.start() == ["c", "e"]
 
@@ -677,7 +677,7 @@ def test_a_death_blocks_only_the_jobs_that_need_its_success(batches: Batches, *,
     batches.end("a", "dead", reason="no")
     reason = batches.client.explain(last)[0]
     assert (reason.text, reason.remedy) == (
-        ("It waits for 2 of 3 jobs.", f"rota members {short(last)} --deep")
+        ("It waits for 2 of 3 jobs.", f"rota members {last} --deep")
         if regardless
         else ("It waits for 3 of 3 jobs; one is dead.", f"rota redrive {batches.id_of('a')}")
     )

@@ -52,10 +52,10 @@ class Pending:
         writes, jobs, size, args = extent
         return Pending(self.writes[:writes], self.jobs[:jobs], size, self.known, args) or NOTHING
 
-    def described(self, first_job: int = 0) -> tuple[str, ...]:
-        """Names the writes, and the jobs from this position on, for a message. It shows no values."""
+    def described(self, first_write: int, first_job: int) -> tuple[str, ...]:
+        """Names the writes and the jobs from these positions on, for a message. It shows no values."""
         handlers = sorted({job.handler for job in self.jobs[first_job:]})
-        writes, jobs = len(self.writes), len(self.jobs) - first_job
+        writes, jobs = len(self.writes) - first_write, len(self.jobs) - first_job
         return (
             *[f"{writes} statement{'s' * (writes > 1)} of ctx.write"] * (writes > 0),
             *[f"{jobs} follow-up job{'s' * (jobs > 1)} ({', '.join(handlers[:5])})"] * (jobs > 0),

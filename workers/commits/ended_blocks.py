@@ -56,12 +56,15 @@ def roll_back(attempt: Attempt, error: BaseException, *, awaited: bool) -> Work[
         raise NoRetry(f"{name} would discard {what}, so the run is dead: {remedy}") from error
 
 
-def note_dropped(attempt: Attempt, error: BaseException, first_job: int = 0) -> None:
-    """Comes before `error` discards the writes of a block, a step or a handler. Notes them, unless it is a failure."""
+def note_dropped(attempt: Attempt, error: BaseException, first_job: int = 0, undone: tuple[str, ...] = ()) -> None:
+    """Comes before `error` discards the writes of a block, a step or a handler. Notes them, unless it is a failure.
+
+    undone: those that a savepoint has discarded already, on the error's way out of the block.
+    """
     if attempt.cancelled or isinstance(verdict_in(error), Snooze | Cancel):
         ended = attempt.block is not None and attempt.block.ended
         attempt.dropped += ("a transaction block that has written or locked",) * ended
-        attempt.dropped += attempt.pending.described(first_job)
+        attempt.dropped += attempt.pending.described(0, first_job) + undone
 
 
 def conclude(attempt: Attempt, value: Any, error: BaseException | None, *, awaited: bool) -> Work[None]:

@@ -68,6 +68,8 @@ class HandlerTransaction(Joined):
         self._later: _Later | None = None
         self._entry = object()
         """Identifies the latest `with` on this transaction."""
+        self._undone: tuple[str, ...] = ()
+        """The calls that rollbacks to savepoints have undone in the open `with`, as a session's does when an exception closes it."""
         self._closing = False
         self._broken: BaseException | None = None
         """The error that has kept a later block from ending. The transaction cannot commit any more."""
@@ -236,6 +238,7 @@ class HandlerTransaction(Joined):
         def undo() -> None:
             if self._takes_calls:
                 attempt.result, attempt.checkpoint, self._checkpoint = values
+                self._undone += attempt.pending.described(*extent[:2])
                 attempt.pending = attempt.pending.up_to(extent)
 
         return undo
@@ -246,7 +249,7 @@ class HandlerTransaction(Joined):
         if self._first is not self or self._later:
             return (yield from self._first.leave_later(error))
         if error is not None:
-            note_dropped(attempt, error, 0 if self._checkpoint else len(self._before[2].jobs))
+            note_dropped(attempt, error, 0 if self._checkpoint else len(self._before[2].jobs), self._undone)
             return (yield from self._close(error))
         try:
             yield self._prepare(to_end=True)
@@ -311,7 +314,7 @@ class HandlerTransaction(Joined):
         if later._raw:
             self._check_raw()
         self._later = _Later(ExitStack(), (attempt.result, attempt.checkpoint, attempt.pending))
-        self.ended, self._entry, self._raw = False, object(), later._raw
+        self.ended, self._entry, self._raw, self._undone = False, object(), later._raw, ()
         WATCH.get().since.pop(self._linger, None)
 
     def open_later(self) -> Work[Any]:
@@ -331,7 +334,7 @@ class HandlerTransaction(Joined):
     def leave_later(self, error: BaseException | None) -> Work[None]:
         assert self._later is not None
         if error is not None:
-            note_dropped(self._attempt, error, len(self._later.before[2].jobs))
+            note_dropped(self._attempt, error, len(self._later.before[2].jobs), self._undone)
             return (yield from self._end_later(error))
         try:
             yield self._prepare(to_end=True)

@@ -14,9 +14,10 @@ from rota.sched.base.errors import Refused
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.model.attempts import NEVER_CAME, NO_RESULT
 from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, outcome_text
-from rota.sched.model.needs import ADDED, OPEN, Edge
+from rota.sched.model.edits import Pause
+from rota.sched.model.needs import ADDED, OPEN, Edge, paused_for
 from rota.sched.model.waits import wait_end
-from rota.sched.store.common.needs.graph import above, drop_children, left_of
+from rota.sched.store.common.needs.graph import ANY_NUMBER, above, drop_children, left_of, parts_of
 from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, blocked_by_dead, summary
 from rota.sched.store.common.submit import all_or_none, submit_jobs
 from rota.sched.store.transaction import Steps, transaction
@@ -128,10 +129,21 @@ def _start(store: Store, parent: RunKey, jobs: Sequence[NewJob]) -> Steps[str]:
     )
     yield from store.add_edges(list(edges))
     yield from store.mark_outcomes(parent)
+    yield from _pause_with(store, parent, [ref.id for ref in refs if not ref.duplicate])
     if not all(job.plain for job in jobs):
         new = [each for job in jobs for each in job.family]
         yield from _refuse_waiting_for_itself(store, parent.job_id, call_id, new, known)
     return call_id
+
+
+def _pause_with(store: Store, parent: RunKey, children: Sequence[str]) -> Steps[None]:
+    """Pauses the new children of a parent whose attempt was running when its pause came."""
+    for run in (yield from store.rows("run", Filter(jobs=[parent.job_id], tick=parent.scheduled_for, limit=1))):
+        if by := run.get("paused_by"):
+            pause = Pause(by if by.startswith(paused_for("")) else paused_for(parent.job_id), run["paused_reason"])
+            for child in children:
+                for part in (child, *(yield from parts_of(store, child, ANY_NUMBER))):
+                    yield from store.change(part, pause).steps()
 
 
 def _refuse_waiting_for_itself(

@@ -56,7 +56,7 @@ def test_jobs_that_are_not_due_or_paused(empty, client):
     first, used = client.explain("invoice-7")
     assert first.code == "not_due"
     assert re.fullmatch(r"It runs at [-0-9 :]+ UTC, in 2h[45]m\.", first.text)
-    assert first.remedy == f"rota update {later.id[:18]} --in 0s"
+    assert first.remedy == f"rota update {later.id} --in 0s"
     assert (used.code, "invoice-7" in used.text) == ("key_used", True)
     now = datetime.now(UTC)
     gap = next(
@@ -112,7 +112,7 @@ def test_runs_that_wait_run_fail_and_lose_their_worker(empty, client):
         in wait_for(empty, client, failing, "retrying").text
     )
     dead = client.submit(call("fail", times=1), retry={"attempts": 1}).id
-    assert wait_for(empty, client, dead, "dead").remedy.startswith(f"rota redrive {dead[:18]}@")
+    assert wait_for(empty, client, dead, "dead").remedy.startswith(f"rota redrive {dead}@")
     assert [run.job_id for run in client.redrive(dead).runs] == [dead]
     with pytest.raises(NotFound, match="has no dead runs: `rota explain"):
         client.redrive(failing)

@@ -54,7 +54,7 @@ def test_people_read_live_runs_and_retry_one_now(fleet, console, browser):
         source = console.send("/runs?list=dead")[1]
         assert all(f'<option value="{value}">' in source for value in ("demo", "fail", "slow"))
         fleet.until("heartbeats that report all connections", lambda: not fleet.status()["degraded"])
-        assert client.explain(keyed)[-1].remedy.startswith(f"rota retry {short(keyed)}@")
+        assert client.explain(keyed)[-1].remedy.startswith(f"rota retry {keyed}@")
         browser.press("Retry now", "invoice-7")
         browser.sees("The wait for the next attempt ends")
         browser.press("Retry now")

@@ -7,7 +7,6 @@ import pytest
 from rota import App, Context, NoRetry
 from rota.cli import common
 from rota.cli.main import app as commands
-from rota.sched.base.ids import short
 from rota.sched.model import needs
 from rota.testing import Sandbox
 from typer.testing import CliRunner
@@ -65,7 +64,7 @@ def ran(box):
 def test_a_job_runs_after_stored_jobs_and_the_rows_of_a_file(box):
     first = rota("submit", "part", "--args", '{"n": 1}', "--in", "1h").strip()
     rota("submit", "part", "--args", '{"n": 2}', "--key", "second")
-    job = batch(3, 3, options=["--needs", short(first), "--needs", "second"])
+    job = batch(3, 3, options=["--needs", first, "--needs", "second"])
     assert ran(box) == ["part"] * 3
     assert "waits for 1 of 4 jobs (1 scheduled, 3 succeeded)" in rota("show", job)
     box.advance("1h")
@@ -161,15 +160,13 @@ def test_members_of_selects_the_dead_members_of_one_job_and_no_others(box, verb,
 
 def test_a_pause_says_what_happens_to_the_members(box):
     job = rota("submit", "report", "--needs", batch(1, 2)).strip()
-    assert f"its members go on, unless they are paused themselves: `rota pause {short(job)} --members`" in rota(
-        "pause", job
-    )
+    assert f"its members go on, unless they are paused themselves: `rota pause {job} --members`" in rota("pause", job)
     assert "3 members paused" in rota("pause", job, "--members")
     assert ran(box) == []
     assert len(rota("members", job, "--deep", "--state", "paused").splitlines()) == 3
     assert "resumed; 3 members resumed" in rota("resume", job)
     rota("pause", next(iter(box.client.members(job))).job_id)
-    assert f"3 members stay paused: `rota resume {short(job)} --members`" in rota("resume", job)
+    assert f"3 members stay paused: `rota resume {job} --members`" in rota("resume", job)
     assert "jobs that you name" in rota("resume", "--queue", "shop", "--members", code=2)
     rota("resume", job, "--members")
     assert ran(box) == ["part", "part", "report", "report"]
@@ -192,7 +189,7 @@ def test_a_command_names_the_pause_that_it_does_not_end(box):
     rota("resume", "--queue", "shop")
     rota("pause", later)
     assert "it is paused" in rota("retry", later, code=1)
-    assert f"it waits for `rota resume {short(later)}`" in rota("update", later, "--in", "0s")
+    assert f"it waits for `rota resume {later}`" in rota("update", later, "--in", "0s")
 
 
 def test_a_retry_does_not_name_a_pause_that_spares_its_run(box):
@@ -208,4 +205,4 @@ def test_a_signal_names_the_pause_that_holds_its_job_up(box):
     job = rota("submit", "report").strip()
     assert "resume" not in rota("signal", job, "go", "null")
     rota("pause", job)
-    assert f"it waits for `rota resume {short(job)}`" in rota("signal", job, "go", "null")
+    assert f"it waits for `rota resume {job}`" in rota("signal", job, "go", "null")

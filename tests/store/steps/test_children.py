@@ -325,6 +325,22 @@ def test_the_children_end_with_their_parent(shop, day, way):
 
 
 @on_two
+def test_a_child_that_a_running_parent_calls_after_its_pause_is_paused_too(shop):
+    def flow(ctx: Context):
+        ctx.call("child", inner.call())
+
+    inner, job = child(shop, lambda: shop.calls.append("child"), name="inner"), shop.submit(flow)
+    (attempt,) = shop.begin()
+    shop.client.pause(job)
+    shop.worker.end(attempt, *shop.call(attempt))
+    settle(shop)
+    assert ([each.state for each in shop.client.members(job)], shop.calls) == (["paused"], [])
+    shop.client.resume(job)
+    settle(shop)
+    assert (shop.client.get(job).state, shop.calls) == ("succeeded", ["child"])
+
+
+@on_two
 @pytest.mark.parametrize("state", ["scheduled", "asleep"])
 def test_a_pause_and_a_resume_of_a_parent_reach_its_children_and_say_so(shop, day, state):
     def napping(ctx: Context):

@@ -227,7 +227,7 @@ def test_explain_names_what_holds_back_the_failure_of_a_dead_child(shop, middle)
     (ship,) = (each["id"] for each in shop.client.jobs())
     shop.client.pause(ship)
     remedies = [each.remedy for each in shop.client.explain(job)]
-    assert remedies[-1] == f"rota resume {short(ship)}"
+    assert remedies[-1] == f"rota resume {ship}"
     assert not any(each.startswith("rota retry") for each in remedies)
 
 

@@ -90,7 +90,7 @@ def test_of_a_schedule_only_single_runs_can_be_waited_for(house, client):
     job = house.submit(house.job(name="often", when=Schedule(every=60, max_runs=2)))[0].id
     scheduler, worker = house.join(), house.join("worker")
     for n in range(2):
-        with pytest.raises(UsageError, match=f"give one of them, such as {job[:18]}@20"):
+        with pytest.raises(UsageError, match=f"give one of them, such as {job}@20"):
             client.wait("often")
         house.bed.pass_time(60.5)
         (begun,) = house.begin(worker, *house.claim(scheduler))

@@ -45,7 +45,7 @@ async def test_nothing_repeats_a_run_that_a_worker_of_0_6_has_failed_after_its_c
         with pytest.raises(RunFailed, match="KeyError: late"):
             client.wait(ctx.idempotency_key, 0)
         assert (len(list(client.dead())), worker.house.shown(ctx.job_id).history) == (1, [])
-        assert f"rota discard {ctx.job_id[:18]}" in str(client.explain(ctx.idempotency_key))
+        assert f"rota discard {ctx.job_id}" in str(client.explain(ctx.idempotency_key))
         with pytest.raises(Refused, match="rota explain"):
             client.retry(ctx.idempotency_key)
         (why,) = client.redrive(ctx.idempotency_key).left.values()

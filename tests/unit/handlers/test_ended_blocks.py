@@ -97,6 +97,20 @@ def test_a_hook_that_fails_after_the_handler_rolls_its_block_back(shop):
     assert (shop.run(place), shop.rows) == (["retry", "succeeded"], [1])
 
 
+@pytest.mark.parametrize("request_", [Cancel("withdrawn"), Snooze(5)])
+@pytest.mark.parametrize("inner", [Session, sa.Connection.begin_nested])
+@pytest.mark.parametrize("call", ["write", "follow"])
+def test_a_savepoint_does_not_hide_the_calls_that_a_snooze_or_cancel_discards(shop, call, inner, request_):
+    def handler(ctx: Context):
+        with ctx.transaction() as connection, inner(connection) as opened:
+            (opened if inner is Session else connection).execute(sa.text("select 1"))
+            ctx.write(INSERT, {"n": 1}) if call == "write" else shop.follow(ctx, 1)
+            raise request_
+
+    assert (shop.run(handler), shop.rows, shop.jobs) == (["dead"], [], [])
+    assert "would discard 1 " in shop.reasons[0]
+
+
 def test_a_block_commits_with_cancel(shop):
     def place(ctx: Context) -> None:
         with ctx.transaction() as connection:

@@ -141,7 +141,7 @@ def test_a_redrive_refuses_two_steps_to_start_from(tmp_path):
     done = rota(
         "redrive", "trip", "--from-step=flight", "--from-step=hotel", "--store", f"sqlite:///{tmp_path}/jobs.db"
     )
-    assert (done.exit_code, "'flight' and 'hotel'" in done.output) == (2, True)
+    assert (done.exit_code, "--from-step is given 2 times" in done.output) == (2, True)
 
 
 def test_names_in_any_letter_case_are_stored_as_every_release_reads_them():
