@@ -45,4 +45,4 @@ def _instead(view: JobView, name: str, *, of_run: bool) -> str:
             return f"it waits for {awaited}, and `rota explain {view.id}` says more"
         start = f"rota trigger {view.id}" if view.job["schedule"] else f"rota update {view.id} --in 0s"
         return f"its next run has not started, and `{start}` starts a run now"
-    return f"it has ended, and `rota show {name}` says how. Submit the job again to repeat it"
+    return f"it has ended, and `rota show {name}` says how. Submit the job again to repeat it, with a new job key if it has one"

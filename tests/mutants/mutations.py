@@ -514,7 +514,7 @@ MUTATIONS = (
     Mutation(
         "recovered-runs-are-not-ready",
         11,
-        (Edit(DUTIES, "_WORKER_LOST)}, ready_at = clock_timestamp() from", "_WORKER_LOST)} from"),),
+        (Edit(DUTIES, "_WORKER_GONE)}, ready_at = clock_timestamp() from", "_WORKER_GONE)} from"),),
         (CONFORMANCE + "test_a_lost_worker_spends_no_attempt",),
     ),
     Mutation(
@@ -533,13 +533,13 @@ MUTATIONS = (
     Mutation(
         "a-lost-worker-spends-an-attempt",
         0,
-        (Edit(DUTIES, "losses = losses + 1, attempt = attempt - 1,", "losses = losses + 1,"),),
+        (Edit(DUTIES, "::int, attempt = attempt - 1,", "::int,"),),
         (CONFORMANCE + "test_a_lost_worker_spends_no_attempt",),
     ),
     Mutation(
         "losses-are-not-counted",
         0,
-        (Edit(DUTIES, "losses = losses + 1, attempt", "losses = losses, attempt"),),
+        (Edit(DUTIES, "losses + (not {_DRAINED})::int", "losses"),),
         (CONFORMANCE + "test_a_lost_worker_spends_no_attempt",),
     ),
     Mutation(
@@ -1475,7 +1475,7 @@ MUTATIONS = (
     Mutation(
         "shared-limit-ignores-weights",
         0,
-        (Edit("sched/model/limits/admission.py", "= weights or {}, chance", "= {}, chance"),),
+        (Edit("sched/model/limits/admission.py", "weights.get(each, 1) for", "1 for"),),
         (
             "tests/store/limits/test_rules_on_every_start.py::test_under_a_shared_limit_queues_get_their_turns_by_weight",
         ),
