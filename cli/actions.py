@@ -81,7 +81,12 @@ ACTIONS: dict[str, Action] = {
         ],
         ["queue"],
     ),
-    "trigger": Action("trigger", "Run now", "An extra run starts now. The schedule does not change.", on="Run {} now"),
+    "trigger": Action(
+        "trigger",
+        "Run now",
+        "An extra run starts as soon as its queue and its limits allow it. The schedule does not change.",
+        on="Run {} now",
+    ),
     "start": Action("update --in=0s", "Run now", "The job runs now instead of later.", on="Run {} now"),
     "cancel": Action(
         "cancel",
@@ -89,6 +94,7 @@ ACTIONS: dict[str, Action] = {
         "Runs that wait, retry or sleep end at once, with their own members and children. Running ones get no further attempt. "
         "Cancelling a schedule ends it, but cancelling one of its runs does not.",
         [
+            Input("future-only", "Only end the schedule, and let its current runs go on", kind="checkbox"),
             Input("running", "Also stop running attempts", kind="checkbox"),
             Input("members", "Also cancel the members and children that other jobs share", kind="checkbox"),
             REASON,

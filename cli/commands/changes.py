@@ -31,6 +31,7 @@ lazy from rota.sched.model.edits import Cancel, Cancelled, PauseResult
 lazy from rota.sched.model.filters import RUN_FILTERS
 lazy from rota.sched.model.limits.held import is_paused
 lazy from rota.sched.model.names import find_handler
+lazy from rota.sched.store.transaction import transaction
 
 IDS = {"ids": several("ID", "Jobs, by id, name or job key."), **REASON}
 PAUSE = {
@@ -65,12 +66,14 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
 
 @command(
     "rota cancel nightly-refresh",
+    "rota cancel payroll --future-only",
     "rota cancel invoice-7 --running --reason 'wrong customer'",
     "rota cancel report-7 --members",
     "rota cancel --handler send_invoice --arg customer_id=7 --dry-run",
     options={
         "ids": several("ID", "Jobs, by id, name or job key, or runs as JOB@TIME."),
         **REASON,
+        "future_only": flag("--future-only", "End schedules, and let their current runs go on."),
         "running": flag("--running", "Also ask running attempts to stop."),
         "members": flag(
             "--members", "Cancel all jobs that the named jobs need or have called, even if others need them, too."
@@ -93,6 +96,9 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
     Name them, or select them with filters. Filters end no schedule, unless you give --schedules. Runs that wait, retry, sleep or
     are held end at once, with their own members and children. A running attempt continues unless you give --running, but no further one begins.
     A cancel undoes nothing: a handler with steps is not resumed, so a saga cannot undo what it has done.
+
+    With --future-only, a schedule gets no further ticks, and its current runs go on, with their retries, sleeps and children. The runs
+    of a paused schedule stay paused until you resume them.
     """
     which = keywords(which)
     if not ids:
@@ -111,12 +117,14 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
         taken.update(done.targets, done.children, done.members)
         if done.nothing and taken and client.get(target).id in taken:
             return done.to_json(), "cancelled as a member of another named job"
+        if done.nothing and which["future_only"]:
+            raise Refused(f"{target}: no schedule to end, it has already ended or runs once: see `rota show`")
         if done.nothing:
             raise Refused(f"{target}: nothing to cancel, it has already ended: see `rota show`")
         row, words = done.to_json(), ", ".join([*_cancelled(done), *_children(done)])
         if which["dry_run"]:
             return row | {"dry_run": True}, f"{words} (dry run: nothing has changed)"
-        return row, words
+        return row, words + (still_paused(client, target) if done.remaining else "")
 
     _each(ids, one)
 
@@ -141,6 +149,7 @@ def _cancel_matches(client: Client, which: dict[str, Any]) -> None:
     lines += _children(done)
     if done.running > done.asked and not which["running"]:
         lines.append(_STILL_RUNNING.format(done.running - done.asked))
+    lines += _remaining(done)
     if done.more:
         lines.append("more of them match: repeat the command, or give a higher --limit")
     counts = {"cancelled": len(done.targets), "more": done.more, "dry_run": which["dry_run"]}
@@ -158,6 +167,11 @@ def _cancelled(done: Cancelled) -> Iterator[str]:
         yield f"{count_text(done.asked, 'running run is', 'running runs are')} stopping"
     elif done.running:
         yield _STILL_RUNNING.format(done.running)
+    yield from _remaining(done)
+
+
+def _remaining(done: Cancelled) -> list[str]:
+    return [f"{count_text(done.remaining, 'current run')} not cancelled"] if done.remaining else []
 
 
 @command(
@@ -277,7 +291,7 @@ def trigger(ids: list[str] | None, client: Client, reason: str | None) -> None:
     """Start an extra run of schedules now.
 
     This also works while a schedule is paused. The schedules themselves do not change. While a schedule has a live run, Rota
-    refuses the trigger unless its overlap policy is allow.
+    refuses the trigger unless its overlap policy is allow. The run still waits for its limits, and for a paused queue.
     """
     if not ids:
         raise UsageError("give the ids or names of schedules")
@@ -293,9 +307,14 @@ def trigger(ids: list[str] | None, client: Client, reason: str | None) -> None:
 
 def _start_of_extra_run(client: Client, key: RunKey) -> str:
     view = client.get(key.job_id)
-    if view.job and view.job["queue_paused"]:
-        return f"once queue {view.job['queue']} is resumed"
-    return "now"
+    if (job := view.job) is None:  # the schedule has just ended
+        return "as soon as it can"
+    if job["queue_paused"]:
+        return f"once queue {job['queue']} is resumed"
+    # No scheduler may have checked the limits yet, so this names all that apply.
+    known = client.run(transaction(reads=True)(client.store.known_limits)())
+    names = sorted(name for name, limit in known.items() if limit.covers(job["queue"], job["handler"], job["tenant"]))
+    return f"as soon as limit {' and limit '.join(names)} {'allow' if names[1:] else 'allows'} it" if names else "now"
 
 
 @command(

@@ -250,8 +250,6 @@ def _fires(row: dict[str, Any]) -> list[str]:
     count, after = row.pop("count"), row.pop("after", None)
     if isinstance(count, str) and count.strip().isdecimal():
         count = int(count)
-    if type(count) is not int or not 1 <= count <= 1000:
-        raise UsageError(f"count is {quoted(count)}: give a whole number from 1 to 1000")
     schedule = Schedule(cron=row.pop("expr"), **row)
-    begin = datetime.now(UTC) if after is None else instant_in(after, "after", schedule.tz)
-    return [_second(fire.utc) for fire in fires(schedule, begin, count)]
+    begin = None if after is None else instant_in(after, "after", schedule.tz)
+    return [*map(_second, schedule.next_ticks(count, after=begin))]

@@ -1,4 +1,4 @@
-"""The commands that show the whole system: `rota status` once, `rota top` live, and `rota load` for the next day."""
+"""The commands that show the whole system: `rota status` once, `rota top` live, and `rota load` for the coming days."""
 
 from typing import Annotated, Any
 
@@ -64,6 +64,7 @@ def top(
 
 @command(
     "rota load",
+    "rota load --days 31",
     "rota load --queue mail --jitter 10m --json",
     options={**OF_JOBS, "limit": count("Read at most this many schedules, soonest first. Default: all.")},
     reads=True,
@@ -74,15 +75,16 @@ def load(
     jitter: Annotated[
         str, typer.Option(metavar="D", help="Also show the load if all schedules had this jitter.")
     ] = "5m",
+    days: Annotated[int, typer.Option(metavar="N", min=1, max=31, help="The number of days to look ahead.")] = 1,
     **which: Any,
 ) -> None:
-    """Show the load of all schedules in the next 24 hours.
+    """Show the load of all schedules in the next 24 hours, or up to a month ahead.
 
     This counts the fires in each minute, finds the schedules that cause spikes, and shows how jitter would spread them. It leaves
-    out paused schedules, and those of paused queues.
+    out paused schedules, and those of paused queues. With very many fires, the figures are estimates, and the first line says "about".
     """
     spread = seconds(jitter, "--jitter")
     found = [dict(row) for row in client.schedules(limit=limit and limit + 1, **keywords(which))]
     if not found:
         advise_filters(client, which)
-    show_load(found[:limit], spread, cut=limit is not None and len(found) > limit)
+    show_load(found[:limit], spread, days, cut=limit is not None and len(found) > limit)

@@ -1,4 +1,4 @@
-"""`rota load` prints how many runs the stored schedules will start in the next 24 hours, and the busiest minutes."""
+"""`rota load` prints how many runs the stored schedules will start in the coming days, and the busiest minutes."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
@@ -7,46 +7,47 @@ from datetime import UTC, datetime, timedelta
 from rota.cli.render import output
 from rota.sched.base.durations import count_text, duration_text
 from rota.sched.base.errors import UsageError
-from rota.sched.timing.load import Load, Planned, load
+from rota.sched.timing.load import MINUTES, Load, Planned, load
 from rota.sched.timing.schedule import Schedule
 lazy from rota.sched.store.views import Row
 
 
-def show_load(rows: Iterable[Row], jitter: float, *, cut: bool = False) -> None:
-    """Prints the load of the next 24 hours.
+def show_load(rows: Iterable[Row], jitter: float, days: int = 1, *, cut: bool = False) -> None:
+    """Prints the load of the coming days.
 
     jitter: the jitter to try for all schedules, in seconds.
     cut: whether there are more schedules than `rows`.
     """
-    value, broken = forecast(rows, jitter)
+    value, broken = forecast(rows, jitter, days)
     for line in broken:
         output.complain(line)
     about = "about " if value["sampled"] else ""
     output.report(
         {**value, "cut": cut},
         f"{count_text(value['schedules'], 'schedule')}, {about}{count_text(value['fires'], 'fire')} "
-        f"in the 24 hours from {value['from']}; "
+        f"in the {'24 hours' if days == 1 else f'{days} days'} from {value['from']}; "
         f"the busiest minute has {value['peak']}, or {value['peak_with_jitter']} with a jitter of {duration_text(jitter)}",
     )
     if cut:
         output.say("there are more schedules: give a higher --limit, or leave it out")
-    output.table(["FROM (UTC)", "FIRES", "BUSIEST MINUTE", ""], _hours(value), "no fires")
+    output.table(["FROM (UTC)", "FIRES", "BUSIEST MINUTE", ""], _bars(value), "no fires")
     cells = [[*list(spike.values())[:3], causes(spike)] for spike in value["spikes"]]
     output.table(["SPIKE (UTC)", "FIRES", "WITH JITTER", "MAIN CAUSES"], cells, "no spikes")
 
 
-def forecast(rows: Iterable[Row], jitter: float) -> tuple[Row, list[str]]:
-    """The load of the 24 hours that begin with the next minute, ready for JSON, and the errors of invalid schedules."""
+def forecast(rows: Iterable[Row], jitter: float, days: int = 1) -> tuple[Row, list[str]]:
+    """The load of the days that begin with the next minute, ready for JSON, and the errors of invalid schedules."""
     broken: list[str] = []
     planned = list(_planned(rows, broken))
     start = datetime.now(UTC).replace(second=0, microsecond=0) + timedelta(minutes=1)
-    found = load(planned, start, jitter)
+    found = load(planned, start, jitter, days)
     highest = sorted((n for n, fires in enumerate(found.due) if fires), key=lambda n: -found.due[n])[:5]
     spikes = [_spike(found, minute) for minute in highest]
     return {
         "schedules": len(planned),
         "jitter_s": jitter,
         "from": _at(found, 0),
+        "days": days,
         "fires": sum(found.due),
         "sampled": found.sampled,
         "peak": max(found.due),
@@ -84,9 +85,11 @@ def _at(found: Load, minute: int) -> str:
     return (found.start + timedelta(minutes=minute)).strftime("%Y-%m-%dT%H:%M:00Z")
 
 
-def _hours(value: Row) -> Iterator[tuple[object, ...]]:
+def _bars(value: Row) -> Iterator[tuple[object, ...]]:
+    """Yields a row for each hour of one day, or for each of several days."""
+    length, form = (60, "%H:%M") if value["days"] == 1 else (MINUTES, "%a %Y-%m-%d %H:%M")
     due, start = value["per_minute"], datetime.fromisoformat(value["from"])
-    for begin in range(0, len(due), 60):
-        fires = due[begin : begin + 60]
-        bar = "#" * round(max(fires) / (max(due) or 1) * 40)
-        yield f"{start + timedelta(minutes=begin):%H:%M}", sum(fires), max(fires), bar
+    for begin in range(0, len(due), length):
+        fires = due[begin : begin + length]
+        bar = "#" * round(max(fires) / (value["peak"] or 1) * 40)
+        yield f"{start + timedelta(minutes=begin):{form}}", sum(fires), max(fires), bar

@@ -51,7 +51,7 @@ async def ask(desk: Desk, query: Query) -> Context:
         return await _of_rows(desk, action, query)
     fields = {name: query[name] for name in ("do", "id", *action.scope) if name in query}
     fields["subject"] = subject_of(fields)
-    names = {each.name for each in action.inputs} - {"members"}
+    names = {each.name for each in action.inputs} - {"members", "future-only"}
     if action.command.startswith("limits"):
         fields["subject"] = f"limit {query.get('id')}"
         limits = (each for each in (await desk.status()).limits if each["name"] == query.get("id"))
@@ -64,6 +64,7 @@ async def ask(desk: Desk, query: Query) -> Context:
         rows = await described(desk.client, found)
         fields |= await _named(desk, action, rows) | await effects(desk, query, view, rows[0])
         names |= {"members"} if view.needs or any("children" in step for step in view.steps) else set()
+        names |= {"future-only"} if view.job and view.job["schedule"] and "@" not in query["id"] else set()
     elif "members-of" in fields:
         dead = await desk.client._do(dead_below(desk.client.store, fields["members-of"]))  # noqa: SLF001 - a plan without a method
         dead = await _redrivable(desk, dead)
@@ -171,7 +172,7 @@ async def _of_rows(desk: Desk, action: Action, query: Query) -> Context:
     if found.more:
         lines.append(f"More than {MOST:,} match: repeat this for the others.")
     fields["effects"] = "\n".join(lines)
-    asked = (each for each in action.inputs if each.name not in {"members", "still-wanted"})
+    asked = (each for each in action.inputs if each.name not in {"members", "future-only", "still-wanted"})
     return _page(action, fields | {each.name: each.value for each in asked})
 
 

@@ -79,6 +79,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
         "schedules": schedules or None,
     }
     named = [name for name, value in options.items() if value is not None]
+    change.refuse_with_future_only(members=members)
     _check_choice(target, named, members=members)
     if target is not None:
         if members:
@@ -94,7 +95,9 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     in_line = state == "waiting" and not of_runs
     if (state not in LISTED_STATES and not of_runs) or (in_line and "order_key" in given):
         kinds.append("job")
-    if state not in JOB_STATES:
+    if change.future_only:
+        _check_future_only(schedules=schedules, of_runs=[*of_runs, *([f"state {state}"] * (state in LISTED_STATES))])
+    elif state not in JOB_STATES:
         kinds.append("run")
     if not kinds:
         raise UsageError(f"state {state} selects jobs, but {of_runs[0]} selects runs: leave one of them out")
@@ -125,6 +128,13 @@ def _check_choice(target: str | None, named: Sequence[str], *, members: bool) ->
         raise UsageError(
             "nothing is selected to cancel: name a job or run, give a filter such as queue or handler, or select all"
         )
+
+
+def _check_future_only(*, schedules: bool, of_runs: Sequence[str]) -> None:
+    if of_runs:
+        raise UsageError(f"future_only ends schedules, but {of_runs[0]} selects runs: leave one of them out")
+    if not schedules:
+        raise UsageError("future_only ends schedules, which filters leave out: name a schedule, or add schedules")
 
 
 def _check_names(store: Store, which: Filter) -> Plan[None]:
@@ -214,7 +224,9 @@ class _Tally:
         job = _job_of(row)
         if job in self.taken or job in self.children or _name(target_of(row)) in self.taken:
             return False  # a job's cancel includes its runs
-        return "job_id" in row or row["schedule"] is None or self.schedules
+        if "job_id" in row or row["schedule"] is None:
+            return not self.cancel.change.future_only
+        return self.schedules
 
     def _take_idle(self, rows: Sequence[Row], which: Filter) -> Plan[int]:
         room = None if self.limit is None else self.limit - len(self.taken)
@@ -304,4 +316,5 @@ def _total(parts: Sequence[Cancelled]) -> Cancelled:
         targets=tuple(target for each in parts for target in each.targets),
         children=tuple(dict.fromkeys(child for each in parts for child in each.children)),
         members=tuple(dict.fromkeys(member for each in parts for member in each.members)),
+        remaining=sum(each.remaining for each in parts),
     )

@@ -1,7 +1,7 @@
 """The methods of both clients that list, show and wait for jobs and runs."""
 
 from collections.abc import Iterable
-from datetime import date
+from datetime import date, datetime
 from typing import Any, Literal, Unpack
 
 from rota.sched.client import plans
@@ -12,6 +12,7 @@ lazy from rota.sched.client import lists, trends
 lazy from rota.sched.client.explain import Reason, explaining
 lazy from rota.sched.client.lists import Listing
 lazy from rota.sched.client.members import Members
+lazy from rota.sched.client.next_ticks import coming_ticks
 lazy from rota.sched.client.show import naming, showing
 lazy from rota.sched.client.wait import waiting
 lazy from rota.sched.handlers.handler import Handler
@@ -40,6 +41,26 @@ class ReadMethods(Base):
         """
         job, tick = yield from naming(self.store, named(target))
         return (yield from showing(self.store, job, tick))
+
+    @request
+    def next_ticks(self, target: str | JobRef, count: int) -> Plan[list[datetime]]:
+        """Returns the next ticks of a stored schedule, with its end, its runs left and its edits.
+
+            client.next_ticks("payroll", 5)
+
+        The ticks are aware datetimes in UTC, without jitter. The list is shorter if the schedule ends first, and empty if it has
+        ended. A paused schedule answers as if you resumed it now. If a schedule has missed ticks, those that its `misfire`
+        policy would run now come first, so they lie in the past. A job that runs once has one tick, until a scheduler claims it.
+
+        Args:
+            target: the result of `submit`, the job's id, its name or its job key.
+            count: the number of ticks, from 1 to 1,000.
+
+        Raises:
+            UsageError: `count` is out of range, `target` is a run, or the stored schedule is invalid.
+            NotFound: the job does not exist.
+        """
+        return (yield from coming_ticks(self.store, named(target), count))
 
     @listing
     def jobs(

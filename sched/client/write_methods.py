@@ -140,6 +140,7 @@ class WriteMethods(Base):
         self,
         target: str | JobRef | None = None,
         *,
+        future_only: bool = False,
         running: bool = False,
         members: bool = False,
         reason: str | None = None,
@@ -163,6 +164,9 @@ class WriteMethods(Base):
 
         Args:
             target: the result of `submit`, the job's id, its name or its job key. `JOB@TIME` cancels a single run.
+            future_only: end a schedule, and let its current runs go on, with their retries, sleeps and children. If the schedule
+                is paused, its runs stay paused until you resume them. With filters, give `schedules`, too: the call then ends
+                the schedules that match, and nothing else.
             members: also cancel the jobs that it needs or has called, at all depths, even if other jobs need them, too. Dead ones
                 stay dead, but one that blocks its order key is discarded.
             running: also stop runs that are running. Async handlers are cancelled, isolated ones are killed, and others see
@@ -183,9 +187,11 @@ class WriteMethods(Base):
 
         Raises:
             UsageError: the call has no target, filter or `everything`, has both a target and filters, or a filter is empty.
+                Or you combine `future_only` with `running`, `members`, a single run or a filter of runs.
             NotFound: the job, queue or handler does not exist.
+            Refused: you give `future_only` for a job that runs once. Once a scheduler has claimed that job, `nothing` is true instead.
         """
-        change = Cancel(self.name, reason, running=running)
+        change = Cancel(self.name, reason, running=running, future_only=future_only)
         how: dict[str, Any] = {"everything": everything, "dry_run": dry_run, "progress": progress, "members": members}
         how["schedules"], borrowed = schedules, (connection := plans.joining(self.store, connection)) is not None
         plan = cancelling(self.store, named(target), change, which, state=state, limit=limit, borrowed=borrowed, **how)

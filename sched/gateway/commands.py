@@ -251,9 +251,8 @@ def _read_change(body: dict[str, Any], delivery: Delivery, user: str) -> Command
         "sender": sender,
     }
     if change is Cancel:
-        fields["running"] = bool(body.get("running"))
-        if body.get("members"):
-            return partial(_on_target, body["id"], sender, _cancel_with_members, Cancel(**fields))
+        cancel = Cancel(**fields, running=bool(body.get("running")), future_only=bool(body.get("future_only")))
+        return partial(_on_target, body["id"], sender, _cancel_with_members if body.get("members") else _change, cancel)
     if change is Pause or change is Resume:
         return partial(_on_target, body["id"], sender, _pause, change(**fields, members=bool(body.get("members"))))
     if change is Update:

@@ -8,6 +8,7 @@ rejected.
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from datetime import datetime, timedelta
+from itertools import islice
 from typing import Any, NamedTuple
 
 from rota.sched.base.arguments import check_count, check_flags, check_text
@@ -61,7 +62,7 @@ class Edited:
 
 def next_ticks(when: When | None, cursor: datetime, left: int | None) -> tuple[str, ...]:
     """The ticks that the answer to an edit names."""
-    return tuple(map(rfc3339, ticks_from(when, cursor, min(3, left or 3)))) if isinstance(when, Schedule) else ()
+    return tuple(map(rfc3339, islice(ticks_from(when, cursor, left), 3))) if isinstance(when, Schedule) else ()
 
 
 class Paused(NamedTuple):
@@ -126,6 +127,7 @@ class Cancelled:
     children: the ids of the jobs that were cancelled along, because they exist only for a `ctx.call` of a cancelled run. The numbers
         above do not count them.
     members: the same for the jobs that exist only for the `needs` of a cancelled job, at all depths.
+    remaining: with `future_only`, the number of live runs that the cancel has left alone.
     """
 
     job: bool
@@ -138,10 +140,12 @@ class Cancelled:
     forbidden: int = 0
     children: tuple[str, ...] = ()
     members: tuple[str, ...] = ()
+    remaining: int = 0
 
     def to_json(self) -> dict[str, Any]:
-        """The keys are job, runs, asked and running, and children and members if there are any."""
+        """The keys are job, runs, asked and running, and children, members and remaining if there are any."""
         counts = {"job": self.job, "runs": self.runs, "asked": self.asked, "running": self.running}
+        counts |= {"remaining": self.remaining} if self.remaining else {}
         return counts | {name: [*ids] for name in ("children", "members") if (ids := getattr(self, name))}
 
     @property
@@ -203,14 +207,22 @@ class Cancel(Change[Cancelled]):
     """Cancels a job and its live runs, or a single run (JOB@T). `running` also stops running runs.
 
     own_members: also cancel the members that exist only for the job. False if the caller cancels all members itself.
+    future_only: end a schedule, and leave its live runs alone.
     """
 
     running: bool = False
     own_members: bool = True
+    future_only: bool = False
 
     def __post_init__(self) -> None:
         Change.__post_init__(self)
-        check_flags(running=self.running)
+        check_flags(running=self.running, future_only=self.future_only)
+        self.refuse_with_future_only(running=self.running)
+
+    def refuse_with_future_only(self, **given: bool) -> None:
+        """Raises UsageError if the cancel has `future_only`, and one of these options is set."""
+        if self.future_only and (name := next(filter(given.get, given), None)):
+            raise UsageError(f"future_only lets current runs go on, but {name} cancels their work: give one of them")
 
     @property
     def why(self) -> str:
@@ -309,11 +321,13 @@ def _check_parts(parts: Mapping[str, Any], when: When | None) -> None:
 def split_target(target: str, change: Change[Any]) -> tuple[str, str | None]:
     """Splits a target, `JOB` or the run `JOB@TIME`, into the job and the time.
 
-    Raises UsageError for a run unless the change is a cancel.
+    Raises UsageError for a run unless the change is a cancel that applies to runs.
     """
     job, tick = split_run(target)
     if tick is not None and not isinstance(change, Cancel):
         raise UsageError(f"{target!r} is a run, but only its job can be changed: give {job!r}")
+    if tick is not None and isinstance(change, Cancel) and change.future_only:
+        raise UsageError(f"{target!r} is a run, but future_only ends a schedule: give {job!r}")
     return job, tick
 
 

@@ -1,26 +1,31 @@
 """Warnings about schedules that are valid, but may not do what the user intended."""
 
+from calendar import month_name, monthrange
 from collections.abc import Collection, Iterator, Sequence
 from datetime import date, datetime
 from itertools import pairwise
 
 from rota.sched.base.user_warnings import warn_user
 from rota.sched.timing.cron import Cron, days_of, parse
+from rota.sched.timing.fields import LAST
 from rota.sched.timing.schedule import Schedule
+from rota.sched.timing.ticks import MOST_TICKS, first_ticks
 from rota.sched.timing.zones import zone
 
 _WEEKS = {"1-7": 1, "8-14": 2, "15-21": 3, "22-28": 4}
 _WEEKLY = 4
-"""An expression that fires on fewer days of a month counts as monthly."""
+"""An expression that fires on fewer days of a month counts as monthly. Days that are closer than this replace each other."""
 
 
 def advice(schedule: Schedule) -> list[str]:
-    """Returns a sentence for each common surprise: uneven steps, two restricted day fields, and policies without effect."""
+    """Returns a sentence for each common surprise: uneven steps, days that months lack, two day fields, and idle policies."""
     if schedule.cron is None:
         return []
     cron, fields = parse(schedule.cron), schedule.cron.split()
     # Skips macros such as @daily.
-    surprises = [*_day_rule(cron, fields), *_steps(cron, fields)] if len(fields) > 1 else []
+    surprises = (
+        [*_day_rule(cron, fields), *_steps(cron, fields), *_short_months(cron, fields)] if len(fields) > 1 else []
+    )
     return [*surprises, *_without_effect(schedule, cron), *_reversed_sign(schedule.tz)]
 
 
@@ -31,13 +36,17 @@ def exclusion_advice(schedule: Schedule, now: datetime) -> list[str]:
     cron, tz = parse(schedule.cron), zone(schedule.tz)
     first = max(now, schedule.start or now).astimezone(tz).date()
     last = schedule.end.astimezone(tz).date() if schedule.end else date.max
+    if schedule.max_runs and schedule.max_runs <= MOST_TICKS:
+        ticks = first_ticks(schedule, now, schedule.max_runs)
+        last = ticks[-1].astimezone(tz).date() if len(ticks) == schedule.max_runs else last
     excluded = set(map(date.fromisoformat, schedule.exclude))
     if max(excluded) < first:
         return [f"exclude has no date after {max(excluded)}, so it skips nothing any more: add the coming dates"]
 
     def is_lost(day: date) -> bool:
         days = {day.replace(day=each) for each in days_of(cron, day.year, day.month)}
-        return first <= day <= last and day in days and (len(days) < _WEEKLY or days <= excluded)
+        replaced = any(len(days) >= _WEEKLY or abs(other - day).days < _WEEKLY for other in days - excluded)
+        return first <= day <= last and day in days and not replaced
 
     if not (lost := sorted(filter(is_lost, excluded))):
         return []
@@ -52,6 +61,18 @@ def warn_of_exclusions(name: str, when: object, now: datetime) -> None:
     """Warns whoever submits, declares or changes a schedule."""
     for sentence in exclusion_advice(when, now) if isinstance(when, Schedule) else ():
         warn_user(f"schedule {name}: {sentence}")
+
+
+def _short_months(cron: Cron, fields: list[str]) -> Iterator[str]:
+    """Warns if some months lack the last day that the expression names. Consecutive days, as in `28-31`, count as their first."""
+    named = cron.dates.values | cron.dates.near
+    if LAST in named or cron.dates.star or "/" in fields[-3] or not cron.weekdays.star:
+        return
+    day = max(each for each in named if each - 1 not in named)
+    if short := [month for month in sorted(cron.months) if monthrange(2001, month)[1] < day]:
+        months = _listed([month_name[month] for month in short]) + " outside leap years" * (day == 29)
+        last = "LW for the last weekday" if day in cron.dates.near else "L for the last day"
+        yield f"there is no day {day} in {months}, so that run is left out: write {last} of each month"
 
 
 def _steps(cron: Cron, fields: list[str]) -> Iterator[str]:

@@ -1,27 +1,32 @@
-"""Forecasts how many schedules fire in each minute of a day, and which schedules cause spikes. Pure.
+"""Forecasts how many schedules fire in each minute of the coming days, and which schedules cause spikes. Pure.
 
 A *fire* is one job becoming due at one tick (scheduled time). The ticks of a schedule are computed once for all jobs
-that share it, but jitter has to be computed for each job. If there are too many jobs, every n-th job is sampled and
-counts n times.
+that share it, but jitter has to be computed for each job. If that is too much work, the forecast takes samples. It samples
+only among schedules that fire about equally often, so frequent schedules never hide a monthly spike.
 """
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from itertools import islice, pairwise, takewhile
+from itertools import pairwise, takewhile
+from math import ceil
 from typing import NamedTuple
 
 from rota.sched.base.durations import duration_text
-from rota.sched.timing.ticks import jitter_of, ticks_after
+from rota.sched.timing.cron import days_of, parse
+from rota.sched.timing.ticks import jitter_of, next_tick, ticks_after, ticks_from
 lazy from rota.sched.timing.schedule import Schedule
 
 MINUTES = 1_440
+"""The minutes of a day."""
 MOST_JITTERS = 300_000
 """The most fires whose jitter is computed one by one. Above this limit, jobs are sampled."""
 MOST_STEPS = 300_000
-"""The most ticks of interval schedules that are computed. Above this limit, these schedules are sampled."""
+"""The most ticks that are computed. Above this limit, schedules are sampled."""
 _MINUTE = timedelta(minutes=1)
+_GOLDEN = (5**0.5 - 1) / 2
+"""The fractional parts of its multiples fill the range from 0 to 1 evenly. A small random sample would have false peaks."""
 
 
 class Planned(NamedTuple):
@@ -34,12 +39,12 @@ class Planned(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """The fires in each minute of the day that begins at `start`.
+    """The fires in each minute from `start` on.
 
     due: the fires with the schedules as they are.
     spread: the fires if all schedules had the same jitter.
     causes: the fires of each minute by schedule.
-    sampled: whether figures that depend on jitter are estimates.
+    sampled: whether the figures are estimates.
     """
 
     start: datetime
@@ -48,38 +53,89 @@ class Load:
     causes: list[Counter[str]]
     sampled: bool
 
+    @property
+    def end(self) -> datetime:
+        return self.start + len(self.due) * _MINUTE
 
-def load(planned: Iterable[Planned], start: datetime, jitter: float) -> Load:
-    """Returns the load of the day that begins at `start` (UTC). `jitter` is the jitter to try for all schedules, in seconds."""
-    shared: dict[tuple[Schedule, datetime | None], list[str]] = defaultdict(list)
+
+class _Group(NamedTuple):
+    """Jobs that have the same ticks, from `first` on. `ticks` is their rough number within the forecast."""
+
+    ticks: int
+    first: datetime
+    schedule: Schedule
+    jobs: list[str]
+
+
+def load(planned: Iterable[Planned], start: datetime, jitter: float, days: int = 1) -> Load:
+    """Returns the load of the days that begin at `start` (UTC). `jitter` is the jitter to try for all schedules, in seconds."""
+    minutes = days * MINUTES
+    found = Load(start, [0] * minutes, [0] * minutes, [Counter() for _ in range(minutes)], sampled=False)
+    alike: dict[int, list[_Group]] = defaultdict(list)
+    for group in _groups(planned, start, days):
+        alike[group.ticks.bit_length()].append(group)
+
+    def steps_of(groups: list[_Group]) -> int:
+        return sum(min(each.ticks, minutes) for each in groups)
+
+    steps, jitters, sampled = MOST_STEPS, MOST_JITTERS, False
+    for n, groups in enumerate(sorted(alike.values(), key=steps_of)):  # later ones get the work that these leave
+        parts = len(alike) - n
+        most = max(1, len(groups) * (steps // parts) // steps_of(groups))
+        chosen = groups if most >= len(groups) else [*_merged(groups, most)]
+        fires = sum(len(each.jobs) * each.ticks for each in groups if each.ticks <= minutes)
+        every = 1 + fires // max(1, jitters // parts)
+        _add(found, chosen, jitter, every)
+        steps, jitters = steps - steps_of(chosen), jitters - fires // every
+        sampled |= every > 1 or chosen is not groups
+    return replace(found, sampled=sampled)
+
+
+def _groups(planned: Iterable[Planned], start: datetime, days: int) -> Iterator[_Group]:
+    shared: dict[tuple[Schedule, datetime], list[str]] = defaultdict(list)
     for each in planned:
-        anchor = each.cursor if each.schedule.every is not None else None
-        shared[each.schedule, anchor].append(each.job_id)
-    day = Load(start, [0] * MINUTES, [0] * MINUTES, [Counter() for _ in range(MINUTES)], sampled=False)
-    intervals = [(schedule, anchor, jobs) for (schedule, anchor), jobs in shared.items() if anchor is not None]
-    steps = sum(MINUTES * min(1.0, 60 / (schedule.every or 60)) for schedule, _, _ in intervals)
-    weight = 1 + int(steps) // MOST_STEPS  # each interval has its own ticks, so only some of them are computed
-    groups = [
-        (schedule, jobs, _ticks(schedule, start, start), 1) for (schedule, at), jobs in shared.items() if at is None
-    ]
-    for schedule, anchor, jobs in intervals[::weight]:
-        if schedule.every is not None and schedule.every < 60:
-            for minute, number in enumerate(_frequent(schedule, schedule.every, anchor, start)):
-                fires = number * len(jobs) * weight
-                day.due[minute] += fires
-                day.spread[minute] += fires
-                day.causes[minute][_text(schedule)] += fires
+        shared[each.schedule, each.cursor].append(each.job_id)
+    for (schedule, cursor), jobs in shared.items():
+        first = cursor if cursor >= start else next_tick(schedule, start - timedelta.resolution, cursor)
+        if first is None or first >= start + timedelta(days=days):
+            continue
+        if schedule.cron is None:
+            ticks = ceil(days * 86_400 / (schedule.every or 1))
         else:
-            groups.append((schedule, jobs, _ticks(schedule, anchor, start), weight))
-    every = 1 + sum(len(jobs) * len(ticks) for _, jobs, ticks, _ in groups) // MOST_JITTERS
-    for schedule, jobs, ticks, times in groups:
-        text = _text(schedule)
-        for minute, fires in _minutes(schedule, jobs, ticks, start, every):
-            day.due[minute] += fires * times
-            day.causes[minute][text] += fires * times
-        for minute, fires in _minutes(replace(schedule, jitter=jitter), jobs, ticks, start, every):
-            day.spread[minute] += fires * times
-    return replace(day, sampled=every > 1 or weight > 1)
+            cron = parse(schedule.cron)
+            dates = min(days, len(days_of(cron, first.year, first.month)) or days)
+            ticks = dates * len(cron.hours) * len(cron.minutes) * len(cron.seconds)
+        yield _Group(min(ticks, schedule.max_runs or ticks), first, schedule, jobs)
+
+
+def _merged(groups: list[_Group], most: int) -> Iterator[_Group]:
+    """Merges similar groups into about `most`. The largest of them stands for the others."""
+    size, some, jobs = sum(len(each.jobs) for each in groups) / most, list[_Group](), list[str]()
+    for n, group in enumerate(sorted(groups, key=lambda each: (each.ticks, each.first)), 1):
+        some.append(group)
+        jobs += group.jobs
+        if len(jobs) >= size or n == len(groups):
+            yield max(some, key=lambda each: len(each.jobs))._replace(jobs=jobs)
+            some, jobs = [], []
+
+
+def _add(found: Load, groups: list[_Group], jitter: float, every: int) -> None:
+    """Adds the fires of groups to a load. For their jitter, one job stands for `every` jobs."""
+    seen, end = 0, found.end
+    for group in groups:
+        schedule, jobs, text = group.schedule, group.jobs, _text(group.schedule)
+        if group.ticks > len(found.due):  # jitter is shorter than the time between two ticks, so it hardly matters
+            due = spread = {minute: number * len(jobs) for minute, number in _frequent(found, group) if number}
+        else:
+            ticks = [*takewhile(lambda tick: tick < end, ticks_from(schedule, group.first, schedule.max_runs))]
+            due = _minutes(found, group, ticks, every, seen)
+            spread = _minutes(found, group._replace(schedule=replace(schedule, jitter=jitter)), ticks, every, seen)
+            seen += ceil(len(jobs) / every)
+        for minute, fires in due.items():
+            found.due[minute] += fires
+            found.causes[minute][text] += fires
+        for minute, fires in spread.items():
+            found.spread[minute] += fires
 
 
 def _text(schedule: Schedule) -> str:
@@ -88,39 +144,38 @@ def _text(schedule: Schedule) -> str:
     )
 
 
-def _frequent(schedule: Schedule, every: float, anchor: datetime, start: datetime) -> list[int]:
-    """The number of ticks in each minute, for an interval shorter than a minute. There may be too many to list.
-
-    Jitter is shorter than the interval, so it hardly matters here.
-    """
-    step, end = timedelta(seconds=every), schedule.end or datetime.max.replace(tzinfo=start.tzinfo)
-
-    def before(at: datetime) -> int:
-        ticks = -((anchor - min(at, end)) // step)
-        return max(0, ticks if schedule.max_runs is None else min(ticks, schedule.max_runs))
-
-    bounds = [before(start + n * _MINUTE) for n in range(MINUTES + 1)]
-    return [later - earlier for earlier, later in pairwise(bounds)]
-
-
-def _ticks(schedule: Schedule, anchor: datetime, start: datetime) -> list[datetime]:
-    end = start + MINUTES * _MINUTE
-    day = takewhile(lambda tick: tick < end, ticks_after(schedule, start - timedelta.resolution, anchor))
-    return list(islice(day, schedule.max_runs))
-
-
-def _minutes(
-    schedule: Schedule, jobs: list[str], ticks: list[datetime], start: datetime, every: int
-) -> Iterator[tuple[int, int]]:
-    """Yields minutes of the day with the number of fires that are due in them. A minute can occur several times."""
-    if not schedule.jitter:
-        yield from (((tick - start) // _MINUTE, len(jobs)) for tick in ticks)
+def _frequent(found: Load, group: _Group) -> Iterator[tuple[int, int]]:
+    """Yields minutes with their number of ticks, for a schedule that has more ticks than minutes. There are too many to list."""
+    schedule, first, end = group.schedule, group.first, found.end
+    left = schedule.max_runs or 2**63
+    if schedule.cron is not None:
+        seconds, since = parse(schedule.cron).seconds, first.replace(second=0, microsecond=0) - timedelta.resolution
+        each_minute = replace(schedule, cron=" ".join(schedule.cron.split()[-5:]), start=None)
+        for at in takewhile(lambda at: at < end, ticks_after(each_minute, since, first)):
+            number = min(left, len(seconds) if at >= first else sum(each >= first.second for each in seconds))
+            left -= number
+            yield (at - found.start) // _MINUTE, number
         return
-    chosen = jobs[::every]
-    weights = [min(every, len(jobs) - n * every) for n in range(len(chosen))]
+    step, end = timedelta(seconds=schedule.every or 0), min(end, schedule.end or end)
+    bounds = (min(found.start + n * _MINUTE, end) for n in range(len(found.due) + 1))
+    before = (max(0, min(left, -((first - at) // step))) for at in bounds)
+    yield from enumerate(later - earlier for earlier, later in pairwise(before))
+
+
+def _minutes(found: Load, group: _Group, ticks: list[datetime], every: int, seen: int) -> dict[int, int]:
+    """The number of fires that are due in each minute. `seen` is the number of jobs that earlier groups have sampled."""
+    schedule, jobs, fires = group.schedule, group.jobs, defaultdict[int, int](int)
+    sample = [((seen + n // every) * _GOLDEN % 1, min(every, len(jobs) - n)) for n in range(0, len(jobs), every)]
     for tick, following in pairwise([*ticks, None]):
         assert tick is not None  # only the last item is None, and it begins no pair
-        for job_id, weight in zip(chosen, weights, strict=True):
-            minute = (tick + jitter_of(schedule, job_id, tick, following) - start) // _MINUTE
-            if minute < MINUTES:
-                yield minute, weight
+        since = tick - found.start
+        if not schedule.jitter:
+            fires[since // _MINUTE] += len(jobs)
+        elif every == 1:
+            for job_id in jobs:
+                fires[(since + jitter_of(schedule, job_id, tick, following)) // _MINUTE] += 1
+        else:
+            bound = schedule.jitter if following is None else min(schedule.jitter, (following - tick).total_seconds())
+            for share, weight in sample:
+                fires[int(since.total_seconds() + share * bound) // 60] += weight
+    return {minute: number for minute, number in fires.items() if minute < len(found.due)}

@@ -6,7 +6,7 @@ Users create these values with `at`, `after`, `cron` and `every`. AMQP commands 
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, fields, replace
-from datetime import date, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from typing import Any, Literal, TypedDict, Unpack, get_args
 
 from rota.sched.base.arguments import check_count, check_text, quoted
@@ -16,6 +16,7 @@ from rota.sched.base.user_warnings import warn_user
 from rota.sched.timing.cron import parse
 from rota.sched.timing.fields import short_names
 from rota.sched.timing.policies import MISFIRE, DstGap, DstOverlap, Overlap, misfires, warn_about
+from rota.sched.timing.ticks import check_tick_count, first_ticks
 from rota.sched.timing.zones import instant_in, instant_of, zone, zone_names
 
 _LONGEST = 1_000
@@ -97,6 +98,24 @@ class Schedule:
     def step(self) -> timedelta | None:
         """The time between any two ticks. None if the ticks follow a local clock."""
         return None if self.every is None or self.local else timedelta(seconds=self.every)
+
+    def next_ticks(self, count: int, *, after: datetime | None = None) -> list[datetime]:
+        """Returns the ticks that this schedule would have if you submitted it at `after`. It needs no store.
+
+            cron("0 17 L * *", tz="Europe/Berlin").next_ticks(5)
+
+        The ticks are aware datetimes in UTC, without jitter. The list is shorter if `end` or `max_runs` ends the schedule first.
+        An interval without a `start` counts from `after`. For a stored schedule, use `Client.next_ticks`.
+
+        Args:
+            count: the number of ticks, from 1 to 1,000.
+            after: an aware datetime. A tick at this very instant is left out. Default: now, by the clock of this machine.
+
+        Raises:
+            UsageError: `count` is out of range, or `after` has no time zone.
+        """
+        check_tick_count(count)
+        return first_ticks(self, datetime.now(UTC) if after is None else utc(after, "after"), count)
 
     def _check_policies(self) -> None:
         if self.misfire not in [*MISFIRE]:

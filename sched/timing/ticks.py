@@ -16,6 +16,7 @@ from datetime import UTC, date, datetime, timedelta
 from functools import lru_cache, partial
 from typing import NamedTuple
 
+from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.cron import YEARS, Cron, next_match, parse
@@ -23,6 +24,8 @@ from rota.sched.timing.zones import Period, both_folds, changes, instant_of, per
 lazy from rota.sched.timing.policies import DstGap, DstOverlap
 lazy from rota.sched.timing.schedule import Schedule
 
+MOST_TICKS = 1_000
+"""The most ticks that a user can ask for at once."""
 _NEAR = timedelta(hours=25)
 """A clock change affects only ticks within this time of it. The largest change ever was a whole day."""
 _SECOND = timedelta(seconds=1)
@@ -68,9 +71,25 @@ def ticks_after(schedule: Schedule, after: datetime, anchor: datetime) -> Iterat
         tick = next_tick(schedule, tick, anchor)
 
 
-def ticks_from(schedule: Schedule, cursor: datetime, count: int) -> list[datetime]:
-    """The next `count` ticks of a stored job. The first is its cursor, which an edit may have kept from the former times."""
-    return [cursor, *itertools.islice(ticks_after(schedule, cursor, cursor), count - 1)]
+def ticks_from(schedule: Schedule, cursor: datetime | None, left: int | None) -> Iterator[datetime]:
+    """Yields the coming ticks of a job. The first is its cursor, which an edit may have kept from the former times.
+
+    cursor: None if the schedule has ended.
+    left: the number of runs that the job has left. None if there is no limit.
+    """
+    if cursor is not None:
+        yield from itertools.islice(itertools.chain([cursor], ticks_after(schedule, cursor, cursor)), left)
+
+
+def first_ticks(schedule: Schedule, after: datetime, count: int) -> list[datetime]:
+    """Returns up to `count` ticks of a schedule that begins at an instant."""
+    return [*itertools.islice(ticks_from(schedule, next_tick(schedule, after, after), schedule.max_runs), count)]
+
+
+def check_tick_count(count: object) -> None:
+    """Checks the number of ticks that a user asks for."""
+    if type(count) is not int or not 1 <= count <= MOST_TICKS:
+        raise UsageError(f"count is {quoted(count)}: give a whole number from 1 to {MOST_TICKS}")
 
 
 def previous(
@@ -204,11 +223,11 @@ class Fire(NamedTuple):
 
 def fires(schedule: Schedule, after: datetime, count: int) -> list[Fire]:
     """Returns the next `count` fires of a new schedule after an instant, but at most its `max_runs`."""
-    most = count if schedule.max_runs is None else min(count, schedule.max_runs)
-    return [_fire(schedule, at) for at in itertools.islice(ticks_after(schedule, after, after), most)]
+    return [fire_at(schedule, at) for at in first_ticks(schedule, after, count)]
 
 
-def _fire(schedule: Schedule, at: datetime) -> Fire:
+def fire_at(schedule: Schedule, at: datetime) -> Fire:
+    """Describes one tick."""
     local = at.astimezone(zone(schedule.tz))
     wall = nominal = local.replace(tzinfo=None)
     near = changes(schedule.tz, at - _NEAR, at + _NEAR)

@@ -23,7 +23,7 @@ COMMANDS: dict[str, dict[str, Any]] = {
     },
     "job.get": {"id": MISSING_JOB},
     "job.discard": {"tenant": "nobody", "id": None, "runs": None, "limit": 1, "reason": "why"},
-    "job.cancel": {"id": MISSING_JOB, "running": True, "members": None, "reason": "why"},
+    "job.cancel": {"id": MISSING_JOB, "running": True, "members": None, "future_only": None, "reason": "why"},
     "job.redrive": {"tenant": "nobody", "runs": None, "queue": None, "error": "x", "since": NEVER, "limit": 1, "rate": 1, "args": {}},
     "job.update": {"id": MISSING_JOB, "set": {}, "when": None, "args": {}, "version": 1, "reason": "why", "run_now": False},
     "job.pause": {"id": MISSING_JOB, "reason": "why"},

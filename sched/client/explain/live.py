@@ -23,7 +23,7 @@ from rota.sched.client.explain.findings import (
     say,
     unserved,
 )
-from rota.sched.model.limits.held import due_since, is_paused, waits_for_resume
+from rota.sched.model.limits.held import due_since, is_paused, is_under_pause, waits_for_resume
 from rota.sched.model.lost_messages import LOST_AFTER, is_passed, queued_at
 from rota.sched.model.needs import OPEN
 from rota.sched.model.policy import stored_field
@@ -80,13 +80,10 @@ def expires_first(run: Row, at: str | None) -> bool:
 
 
 def is_stopped(run: Row, job: Row | None, status: StatusView) -> bool:
-    """Whether a pause stops a run's next attempt. That of a schedule spares later triggers and redrives (`Run.asked_at`)."""
+    """Whether a pause stops a run's next attempt."""
     if waits_for_resume(run) or (run["ready_at"] and queue_of(run["queue"], status).get("paused")):
         return True
-    if not (job and job["paused_by"] and job["paused_at"]):
-        return False
-    asked_at = min(run["due_at"], run["lineage"][-1]["at"] if run["redrives"] else run["scheduled_for"])
-    return bool(asked_at < job["paused_at"] or run["backfill"])
+    return bool(job and job["paused_by"] and job["paused_at"] and is_under_pause(run, job["paused_at"]))
 
 
 def _in_store(run: Row, status: StatusView, *, due: bool) -> Iterator[Finding]:

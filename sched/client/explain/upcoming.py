@@ -1,6 +1,6 @@
 """Explains the next run of a job that has not ended. Pure."""
 
-from datetime import datetime, timedelta
+from datetime import datetime
 
 from rota.sched.base.errors import RotaError
 from rota.sched.client.explain.findings import Finding, do, job_name, missing_members, queue_of, queue_paused, say
@@ -8,7 +8,7 @@ from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.paused import at_resume
 from rota.sched.model.waits import AWAITED, waits_for
 from rota.sched.timing.schedule import Schedule
-from rota.sched.timing.ticks import Fire, fires
+from rota.sched.timing.ticks import Fire, fire_at
 lazy from rota.sched.store.status import StatusView
 lazy from rota.sched.store.views import Row
 
@@ -41,14 +41,13 @@ def blocked(job: Row, status: StatusView) -> list[Finding]:
 def not_due(job: Row, now: str, *, live: bool) -> Finding:
     """Says when the next run is due.
 
-    live: the job has a run that has not ended. Unless the schedule allows overlapping runs, `rota trigger` would then
-        be refused, so the finding does not suggest it.
+    live: the job has a run that has not ended. `rota trigger` would then do its work twice, or be refused, so the
+        finding does not suggest it.
     """
     at, name = job["next_run_at"], job_name(job)
     if job["schedule"] is None:
         return Finding("not_due", say("runs_at", at=at, left=(now, at)), do("run_now", target=name))
-    schedule = stored_schedule(job["schedule"])
-    remedy = None if live and schedule and schedule.overlap != "allow" else do("trigger", target=name)
+    remedy = None if live else do("trigger", target=name)
     return Finding("not_due", say("next_run", at=at, left=(now, at), local=_local(job)), remedy)
 
 
@@ -65,7 +64,7 @@ def _local(job: Row) -> tuple[str, Fire] | None:
     """The zone of a schedule, and its next tick in that zone."""
     try:
         schedule, tick = Schedule.from_json(job["schedule"]), datetime.fromisoformat(job["scheduled_for"])
-        (fire,) = fires(schedule, tick - timedelta(microseconds=1), 1)
+        fire = fire_at(schedule, tick)
     except RotaError, ValueError, TypeError, OverflowError:  # the row was edited by hand, or the calendar ends
         return None
     return schedule.tz, fire

@@ -182,7 +182,13 @@ class BrokerClient:
             pause = min(results.GROWTH * pause, results.LONGEST)
 
     async def cancel(
-        self, target: str | JobRef, *, running: bool = False, members: bool = False, reason: str | None = None
+        self,
+        target: str | JobRef,
+        *,
+        future_only: bool = False,
+        running: bool = False,
+        members: bool = False,
+        reason: str | None = None,
     ) -> Cancelled:
         """Cancels a job and its live runs, or a single run, as `Client.cancel` does.
 
@@ -191,16 +197,20 @@ class BrokerClient:
 
         Args:
             target: the result of `submit`, the job's full id, its name, or your job key for it. `JOB@TIME` cancels a single run.
+            future_only: end a schedule, and let its current runs go on.
             running: also stop runs that are running.
             members: also cancel the jobs that it needs or has called, at all depths, if the user may change them.
             reason: a text for the history of the job.
 
         Raises:
+            UsageError: you combine `future_only` with `running`, `members` or a single run.
             NotFound: the job does not exist, or the user may not change it.
-            Refused: the user lacks a permission in RabbitMQ.
+            Refused: the user lacks a permission in RabbitMQ, or you give `future_only` for a job that runs once.
             Unreachable: RabbitMQ or the schedulers did not answer. If `unknown` is true, the job may be cancelled, now or later.
         """
-        answer = await self._send(requests.cancel(target, reason, running=running, members=members))
+        answer = await self._send(
+            requests.cancel(target, reason, running=running, members=members, future_only=future_only)
+        )
         return Cancelled(
             answer["job"],
             answer["runs"],
@@ -209,6 +219,7 @@ class BrokerClient:
             forbidden=answer.get("forbidden", 0),
             children=tuple(answer.get("children", ())),
             members=tuple(answer.get("members", ())),
+            remaining=answer.get("remaining", 0),
         )
 
     async def signal(self, target: str | JobRef, name: str, value: Any = None, *, key: str | None = None) -> Signalled:

@@ -157,14 +157,18 @@ def get(target: str) -> Request:
     return Request(new_job_id(), "job.get", {"id": target}, "", "")
 
 
-def cancel(target: str | JobRef, reason: str | None, *, running: bool, members: bool = False) -> Request:
+def cancel(
+    target: str | JobRef, reason: str | None, *, running: bool, members: bool = False, future_only: bool = False
+) -> Request:
     """Returns a `job.cancel`. Raises UsageError if it is invalid."""
     target = target.id if isinstance(target, JobRef) else target
     check_text(target, "target", 200)
     check_filled(target, "target")
     check_flags(members=members)
-    change = Cancel("", reason, running=running)
+    change = Cancel("", reason, running=running, future_only=future_only)
+    change.refuse_with_future_only(members=members)
     body = given({"id": target, "reason": change.reason, "running": change.running, "members": members or None})
+    body |= {"future_only": True} if future_only else {}
     return Request(new_job_id(), "job.cancel", body, "cancelled", "you can safely cancel it again")
 
 

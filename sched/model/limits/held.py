@@ -56,6 +56,12 @@ def waits_for_resume(run: Mapping[str, Any]) -> bool:
     return is_paused(run) or bool(run.get("paused_by") and run["state"] != "running")
 
 
+def is_under_pause(run: Mapping[str, Any], paused_at: str) -> bool:
+    """Whether the pause of its schedule applies to a live run. It spares later triggers and redrives (`Run.asked_at`)."""
+    asked_at = min(run["due_at"], run["lineage"][-1]["at"] if run["redrives"] else run["scheduled_for"])
+    return bool(asked_at < paused_at or run["backfill"])
+
+
 def pauses_at_once(run: Mapping[str, Any]) -> bool:
     """Whether the pause of its job has to hold a run.
 

@@ -63,6 +63,21 @@ def test_a_step_that_does_what_it_says_gets_no_advice(expression):
     assert advice(cron(expression)) == []
 
 
+@pytest.mark.parametrize(
+    ("expression", "says"),
+    [
+        ("0 9 31 * *", "no day 31 in February, April, June, September and November, so that run is left out: write L "),
+        ("0 9 15,30 * *", "no day 30 in February, so"),
+        ("0 9 30-31 * *", "no day 30 in February, so"),
+        ("0 9 29 * *", "no day 29 in February outside leap years, so"),
+        ("0 9 31W 3,6,9,12 *", "no day 31 in June and September, so that run is left out: write LW "),
+        *((f"0 9 {rest}", None) for rest in ("28-31 * *", "30,L * *", "31 12 *", "1-31 * *", "LW * *", "28 * *")),
+    ],
+)
+def test_a_day_that_some_months_lack_gets_advice(expression, says):
+    assert [says in each for each in advice(cron(expression))] == [True] * bool(says)
+
+
 def test_a_crontab_line_gets_the_same_advice():
     (entry,) = read_crontab("* */24 * * * backup")
     assert "fires every minute during hour 0" in advice(entry.schedule)[0]
@@ -85,6 +100,8 @@ def test_an_impossible_date_is_rejected_with_a_hint_on_manual_schedules():
         ("0 9 * * *", ["2029-12-25", "2030-05-31"], "no date after 2030-05-31"),
         ("0 9 25-28 * *", [f"2030-12-{day}" for day in range(25, 29)], "on 2030-12-25, 2030-12-26 and 2 later dates"),
         ("0 9 * * *", ["2030-06-01"], None),
+        ("0 8 28-31 * *", ["2031-04-28", "2031-04-29"], None),
+        ("0 8 28-31 * *", ["2031-02-28"], "on 2031-02-28, and"),
         ("0 9 * * mon", ["2030-09-02"], None),
         ("0 9 15W * *", ["2030-06-15"], None),
     ],
@@ -94,7 +111,7 @@ def test_exclusions_that_lose_a_month_or_have_run_out_get_advice(expression, exc
     assert [says in each for each in found] == [True] * bool(says)
 
 
-@pytest.mark.parametrize("bound", [{"start": "2031-01-01"}, {"end": "2030-12-30"}])
+@pytest.mark.parametrize("bound", [{"start": "2031-01-01"}, {"end": "2030-12-30"}, {"max_runs": 6}])
 def test_an_excluded_date_outside_the_schedule_loses_nothing(bound):
     schedule = cron("0 9 LW * *", exclude=["2030-12-31", "2031-12-25"], **bound)
     assert exclusion_advice(schedule, datetime(2030, 6, 1, tzinfo=UTC)) == []

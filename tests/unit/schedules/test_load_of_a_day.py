@@ -12,7 +12,7 @@ from rota.sched.base.ids import new_job_id
 from rota.sched.timing import load as timing
 from rota.sched.timing.load import MINUTES, Planned, load
 from rota.sched.timing.schedule import cron, every
-from rota.sched.timing.ticks import fires
+from rota.sched.timing.ticks import fires, next_tick
 
 START = datetime(2027, 3, 28, tzinfo=UTC)
 DAY = timedelta(days=1)
@@ -30,7 +30,7 @@ SCHEDULES = st.sampled_from(
 
 
 def planned(*schedules):
-    return [Planned(new_job_id(), schedule, START) for schedule in schedules]
+    return [Planned(new_job_id(), each, next_tick(each, START - timedelta.resolution, START)) for each in schedules]
 
 
 @cache
@@ -81,3 +81,36 @@ def test_too_many_fires_are_sampled(monkeypatch):
 def test_a_schedule_that_does_not_fire_on_this_day_adds_no_load():
     day = load(planned(cron("0 0 1 1 *"), every("1h")), START, 300)
     assert sum(day.due) == sum(day.spread) == 24
+
+
+def test_the_load_begins_at_the_cursor_that_an_edit_has_left():
+    kept, skipped = START + timedelta(hours=17), START + timedelta(days=1, hours=9)
+    found = load([Planned(new_job_id(), cron("0 9 * * *"), cursor) for cursor in (kept, skipped)], START, 0, days=2)
+    assert {minute: fires for minute, fires in enumerate(found.due) if fires} == {17 * 60: 1, 33 * 60: 2}
+
+
+def test_ticks_that_were_missed_add_no_load():
+    assert sum(load([Planned(new_job_id(), every("1h"), START - 3 * DAY)], START, 0).due) == 24
+
+
+@pytest.mark.parametrize(("most", "fires"), [(None, 2 * MINUTES * 6 - 3), (5_000, 5_000)])
+def test_an_expression_with_seconds_is_counted_by_the_minute(most, fires):
+    schedule = cron("*/10 * * * * *", start=START + timedelta(seconds=25), max_runs=most)
+    assert load(planned(schedule), START, 0, days=2).due[:2] == [3, 6]
+    assert sum(load(planned(schedule), START, 0, days=2).due) == fires
+
+
+def test_a_month_takes_bounded_work_and_keeps_its_monthly_spike(monkeypatch):
+    computed, ticks_from = [], timing.ticks_from
+    monkeypatch.setattr(timing, "ticks_from", lambda *args: (computed.append(at) or at for at in ticks_from(*args)))
+    monkeypatch.setattr(timing, "MOST_STEPS", 50_000)
+    monkeypatch.setattr(timing, "MOST_JITTERS", 50_000)
+    hourly = [every("1h", start=START + timedelta(seconds=6 * n)) for n in range(600)]
+    payrolls = [cron("0 17 L * *", start=START - n * DAY) for n in range(500)]
+    month = load(planned(*hourly, *payrolls), START, 600, days=31)
+    payday = 3 * MINUTES + 17 * 60
+    assert (month.sampled, sum(month.due)) == (True, 600 * 24 * 31 + 500)
+    assert month.causes[payday]["0 17 L * * UTC"] == 500
+    assert sorted(month.due)[-2] <= 20
+    assert max(month.spread) < 120
+    assert len(computed) < 55_000

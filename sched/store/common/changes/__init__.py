@@ -6,12 +6,13 @@ from dataclasses import replace
 from itertools import batched
 from typing import Any
 
-from rota.sched.base.errors import Conflict, NotFound
+from rota.sched.base.errors import Conflict, NotFound, Refused
 from rota.sched.base.ids import RunKey, check_name, key_or_run
 from rota.sched.model import edits
 from rota.sched.model.dead import PORTION, DeadFilter
 from rota.sched.model.edits import Cancel, Cancelled, Change, Pause, Paused, PauseResult, Resume, Trigger, Update
 from rota.sched.model.limits import PauseLimit
+from rota.sched.model.limits.held import is_under_pause
 from rota.sched.store.common.changes.cancel_many import target_of
 from rota.sched.store.common.changes.locked_job import LockedJob, note_declared
 from rota.sched.store.common.changes.statements import StoredJob
@@ -23,7 +24,7 @@ from rota.sched.store.views import Filter
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Steps
 
-__all__ = ["LockedJob", "Paused", "StoredJob", "carry_out", "discard_if_blocking", "note_declared"]
+__all__ = ["LockedJob", "Paused", "StoredJob", "carry_out", "discard_if_blocking", "end_future", "note_declared"]
 
 
 def carry_out(store: Store, target: str, change: Change[Any]) -> Steps[Any]:
@@ -37,9 +38,11 @@ def carry_out(store: Store, target: str, change: Change[Any]) -> Steps[Any]:
     is_key = change.sender is None and key_or_run(target) and (yield from _has_key(store, target))
     name, tick_of_run = (target, None) if is_key else edits.split_target(target, change)
     job_id = yield from find_job(store, name, change.sender)
-    if isinstance(change, Cancel):
+    if isinstance(change, Cancel) and not change.future_only:
         return (yield from _cancel(store, job_id, tick_of_run, change))
     row = yield from store.lock_job(job_id, change.sender)
+    if isinstance(change, Cancel):
+        return Cancelled(False, 0, 0, 0) if row is None else (yield from end_future(store, job_id, row, change.why))
     if row is None:
         return (yield from _change_claimed(store, job_id, change))
     return (yield from LockedJob.of(store, job_id, row).carry_out(change))
@@ -49,6 +52,24 @@ def _has_key(store: Store, text: str) -> Steps[bool]:
     with suppress(NotFound):
         return bool((yield from find_job(store, text)))
     return False
+
+
+def end_future(store: Store, job_id: str, row: StoredJob, why: str) -> Steps[Cancelled]:
+    """Ends a locked schedule, and leaves its live runs alone. Raises Refused for a one-off job.
+
+    The row of the job records its pause. So if that pause applies to any run, the runs take it over, until a user resumes them.
+    """
+    if row.schedule is None:
+        raise Refused(f"job {job_id} runs once, and future_only ends a schedule: cancel this job without it")
+    yield from note_declared(store, job_id, row, cancelled=True)
+    found = (yield from store.lock_pause(job_id, queue=False)) if row.live and row.paused_by else None
+    yield from store.end_schedule(job_id, why)
+    if found:
+        _, (_, by, at, reason) = found
+        runs = yield from store.rows("run", Filter(job=job_id, limit=None))
+        if by and at and any(is_under_pause(run, at) for run in runs):
+            yield from pause_runs(store, job_id, Pause(by, reason))
+    return Cancelled(True, 0, 0, 0, remaining=row.live)
 
 
 def _cancel(store: Store, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
