@@ -16,8 +16,8 @@ from rota.sched.base.user_warnings import warn_user
 from rota.sched.timing.cron import parse
 from rota.sched.timing.fields import short_names
 from rota.sched.timing.policies import MISFIRE, DstGap, DstOverlap, Overlap, misfires, warn_about
-from rota.sched.timing.ticks import check_tick_count, first_ticks
 from rota.sched.timing.zones import instant_in, instant_of, zone, zone_names
+lazy from rota.sched.timing.ticks import check_tick_count, first_ticks
 
 _LONGEST = 1_000
 """The longest expression or zone name, in characters."""

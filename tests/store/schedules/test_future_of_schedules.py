@@ -208,7 +208,7 @@ def test_an_amqp_command_ends_the_future(shop):
 @on("sqlite")
 def test_the_console_offers_future_only_for_schedules(shop):
     job, once = sleeping(shop), shop.client.submit(SEND, after("1d"))
-    page, *forms = pages(shop.place.url, f"/jobs/{job.id}", *(f"/do?do=cancel&id={each.id}" for each in (job, once)))
+    page, *forms = pages(shop.place.url, f"/job?id={job.id}", *(f"/do?do=cancel&id={each.id}" for each in (job, once)))
     assert ['name="future-only"' in each for each in forms] == [True, False]
     assert ["cancel", "--future-only", job.id] in buttons(page, "cancel", **{"future-only": "on"})
 

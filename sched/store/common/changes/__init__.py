@@ -97,7 +97,8 @@ def _cancel(store: Store, job_id: str, tick: str | None, change: Cancel) -> Step
 
 def _cancel_members(store: Any, waiter: str, change: Cancel, children: Collection[str]) -> Steps[tuple[str, ...]]:
     """Cancels the parts of a cancelled job, except for `children`, and returns their ids. Dead ones stay dead."""
-    own, cancelled = Cancel(f"job {waiter}", "the job that needs it was cancelled", running=change.running), []
+    own = Cancel(f"job {waiter}", "the job that needs it was cancelled", running=change.running)
+    cancelled: list[str] = []
     parts = sorted({*(yield from parts_of(store, waiter, ANY_NUMBER))} - {*children})
     for some in batched(parts, PORTION, strict=False):
         runs = yield from store.rows("run", Filter(jobs=[*some], limit=None))
