@@ -10,6 +10,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import new_job_id
 from rota.sched.model.declared_schedules import Memory, stored_schedule
 from rota.sched.model.edits import Cancel, Update
+from rota.sched.store.common.changes import end_future
 from rota.sched.store.common.changes.locked_job import CHANGES, LockedJob
 from rota.sched.store.views import Filter
 from rota.sched.timing.edit import Switch
@@ -28,7 +29,7 @@ def schedule_of(job: NewJob) -> Schedule:
 def end_locked(store: Store, job_id: str, row: StoredJob, cancel: Cancel) -> Steps[None]:
     """Ends a locked schedule, and lets its live runs finish. Cancels those of a paused one: no user could resume them."""
     if row.paused_by is None:
-        yield from store.end_schedule(job_id, cancel.why)
+        yield from end_future(store, job_id, row, cancel.why)
     else:
         yield from store.change(job_id, cancel).steps()
 
