@@ -135,8 +135,9 @@ def amend(old: Schedule | None, new: Schedule, job_id: str, place: Place, now: d
     # If the clock was set back, a tick that was claimed before must not run again.
     after = max(now, place.since, (old and place.passed(old)) or now)
     anchor = place.cursor if old is not None and old.every is not None and new.every is not None else after
+    skipped: list[Skipped] = []
     if old is None:
-        skipped, switch = [], Switch(local(new, _first(new, after, anchor)))
+        switch = Switch(local(new, _first(new, after, anchor)))
     else:
         ran = place.local(old, settled.runs[-1].at) if settled.runs else None if settled.skipped else place.ran(old)
         skipped, switch = _Move(old, new, place, after, anchor).switch(ran)
