@@ -752,7 +752,7 @@ MUTATIONS = (
     Mutation(
         "changes-make-schedules-due-at-once",
         0,
-        (Edit(EDIT, "following = first_tick(new, after, anchor)", "following = after"),),
+        (Edit(EDIT, "return first_tick(schedule, after, anchor)", "return after"),),
         (CONFORMANCE + "test_a_changed_schedule_has_its_first_tick_after_now",),
     ),
     Mutation(
@@ -879,8 +879,8 @@ MUTATIONS = (
         (
             Edit(
                 "sched/store/common/apply.py",
-                "memory.cancelled(row.paused_by, row.paused_reason))",
-                "memory.cancelled(None, None))",
+                "self._add(job, memory.cancelled(row.paused_by, row.paused_reason))",
+                "self._add(job, memory.cancelled(None, None))",
             ),
         ),
         (CONFORMANCE + "test_an_apply_never_undoes_a_pause",),
@@ -929,9 +929,9 @@ MUTATIONS = (
         0,
         (
             Edit(
-                "sched/store/common/apply.py",
-                "memory = yield from self._after_end(job)",
-                "memory = (yield from self._after_end(job))._replace(runs=0)",
+                "sched/store/common/schedule_jobs.py",
+                "return memory._replace(runs=memory.finally_runs)",
+                "return memory._replace(runs=0)",
             ),
         ),
         (f"{CROSSINGS}[6]",),
@@ -1406,7 +1406,7 @@ MUTATIONS = (
                 "sched/store/postgres/jobs/backfill.py", "from rota.dead where {_WITHIN}", "from rota.dead where false"
             ),
         ),
-        (CONFORMANCE + "test_a_backfill_leaves_dead_ticks_to_a_redrive_and_runs_cancelled_and_discarded_ones",),
+        (CONFORMANCE + "test_a_backfill_leaves_dead_ticks_to_a_redrive_and_runs_ruled_out_ones_only_if_still_wanted",),
     ),
     Mutation(
         "backfill-trusts-outdated-history",

@@ -68,7 +68,8 @@ def test_the_command_lists_the_gaps_and_then_fills_them(nightly):
     assert (counts["backfilled"], counts["ticks"], counts["succeeded"]) == (3, 4, 1)
     assert nightly.rota("cancel", "--job", "nightly", "--backfilled").exit_code == 0
     assert nightly.run_all() == []
-    done = nightly.rota("backfill", "nightly", *RANGE, "--rate", "0.5/s")
+    assert "3 cancelled: --still-wanted runs them, too" in nightly.rota("backfill", "nightly", *RANGE).output
+    done = nightly.rota("backfill", "nightly", *RANGE, "--rate", "0.5/s", "--still-wanted")
     assert done.output == "3 of 4 ticks backfilled, the last one in 4s\n1 succeeded\n"
     assert nightly.run_all() == ["01"]
 
