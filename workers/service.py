@@ -44,6 +44,7 @@ from rota.sched.member.lifecycle import (
 )
 from rota.sched.member.same_server import SameServer
 from rota.sched.member.stats import Stats
+from rota.sched.model.declared_schedules import DECLARES
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.states import DRAINING
 from rota.sched.store import open_store
@@ -51,6 +52,7 @@ from rota.sched.store.member_links import MemberLinks
 from rota.sched.store.values import OtherBroker
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.held_ends import leave_without_threads
+from rota.workers.keep_schedules import ScheduleKeeper
 from rota.workers.pipeline import Pipeline
 from rota.workers.prefetch import Prefetch
 from rota.workers.processes.locks import Locks
@@ -155,6 +157,7 @@ class Worker:
         self._begin_link, self._end_link = links.link("worker begin"), links.link("worker finish")
         self._pools = Pools(self._store, settings.concurrency)
         self._stats = Stats()
+        self.schedules = ScheduleKeeper(self._store, self._end_link, self._app.apps, self._stats)
         self._port: ThreadingHTTPServer | None = None
         self.metrics = self._open_metrics() if settings.metrics else None
         self._isolated = Isolated(settings, prepare, self.metrics)
@@ -183,7 +186,7 @@ class Worker:
         self._earlier_runs = 0
         """The runs that this process has executed before the current `_prefetch`."""
         self.started = False
-        """Whether the worker has joined, and has announced its handlers."""
+        """Whether the worker has joined, has announced its handlers, and has tried to store its schedules."""
         self.code = 0
         """The exit code."""
         self.abandoned = False
@@ -257,12 +260,13 @@ class Worker:
             await link.run(announce(rows_of(app), [queue for queue in self._queues if queue in own]))
 
     async def _declare(self, member: int) -> None:
-        """Announces the handlers as this member, together with their limits and the weights of the queues.
+        """Announces the handlers as this member, together with their limits, the weights of the queues, and the schedules.
 
         Then applies those limits to the runs that schedulers had claimed before the store knew the limits.
         """
-        if self._weights:  # schedulers need them before the first run frees a slot of a limit
-            await self._end_link.run(self._store.beat(member, {"weights": self._weights}, None))
+        # Schedulers need the weights before the first run frees a slot of a limit.
+        weights = {"weights": self._weights} if self._weights else {}
+        await self._end_link.run(self._store.beat(member, {**weights, DECLARES: self.schedules.declares}, None))
         await self.announce(self._end_link, member)
         if self._limited:
             await self._end_link.run(self._store.limits(EnforceLimits()))
@@ -301,7 +305,6 @@ class Worker:
         await until_first(stop.wait(), self._server.admit(settings.beat, settings.lease))
         member, trust = await join(store, self._begin_link, "worker", settings.lease, self._broker)
         await self._declare(member)
-        self.started = True
         await self._undo_losses()
         self._stats.rejoin()
         queues = [f"{queue}:{weight}" for queue, weight in self._weights.items()] or self._queues
@@ -341,7 +344,7 @@ class Worker:
                 stop.wait(),
                 heart.lost.wait(),
                 asyncio.wait([beginning, ending], return_when=asyncio.FIRST_COMPLETED),
-                self._take_runs(pipeline, stop),
+                self._serve(pipeline, stop),
                 self._watch_runs(pipeline, stop),
                 every(min(600.0, settings.unknown_after / 3), lambda: self._announce_again(member)),
                 self._server.watch(settings.beat),
@@ -384,6 +387,13 @@ class Worker:
         for half in (beginning, ending):
             if not half.cancelled():
                 half.result()  # raises the error that ended it
+
+    async def _serve(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
+        """Stores the schedules, and then takes runs. The heartbeats have to run by now, because storing may take long."""
+        check = partial(self.schedules.check, pipeline.member)
+        await check()
+        self.started = True
+        await until_first(self._take_runs(pipeline, stop), every(self._settings.beat, check))
 
     async def _take_runs(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
         """Consumes the queues until this worker retires. Then waits for its runs, however long they take, and sets `stop`."""

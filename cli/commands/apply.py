@@ -30,8 +30,9 @@ NOTES = {"ended": ": ended, because its `end` has passed or it has reached its `
 def apply(store: str | None, app: str | None, *, dry_run: bool, prune: bool, yes: bool) -> None:
     """Store the schedules that an app declares with `app.schedule`, and remove those that it no longer declares.
 
-    Prints what differs from the store, and asks before it changes anything if you run it in a terminal without --json. It never
-    touches schedules of other apps, or those that people have submitted. So you can run it at each deploy, on several hosts at
+    Workers do this by themselves. Use this command to preview a deploy, and to take over the `beat_schedule` of a Celery app.
+    It prints what differs from the store, and asks before it changes anything if you run it in a terminal without --json. It never
+    touches schedules of other apps, or those that people have submitted. You can run it on several hosts at
     once. It changes all schedules or none, never undoes a pause, and does not restart a schedule that has reached its `end` or
     `max_runs`. It does store a cancelled schedule again.
     """

@@ -21,7 +21,7 @@ lazy import socket
 
 from rota.cli import logs
 from rota.cli.app_files import reference_of, same_file
-from rota.cli.commands.run import scheduler_beside
+from rota.cli.commands.run import run_scheduler, scheduler_beside
 from rota.cli.commands.scheduler_worker import QUEUES
 from rota.cli.commands.web import address_of, load_server, open_socket
 from rota.cli.common import DEV_FILE, DEV_FOLDER, command, need_unix
@@ -32,7 +32,7 @@ from rota.cli.render import output
 from rota.cli.watch_code import next_change, watching
 from rota.sched.base import extras
 from rota.sched.base.durations import count_text
-from rota.sched.base.errors import RotaError, UsageError
+from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
 from rota.sched.client import default
 from rota.sched.client.client import AsyncClient
@@ -181,32 +181,22 @@ async def _run(changes: int, settings: Settings, app: App, worker: Worker, stop:
         if settings.broker.startswith(LOCAL):
             await recover(store, link, settings.lease)
         await worker.announce(link)  # so that a job can be submitted as soon as the next line is printed
-        await _apply(store, app, prune=f"{DEV_FOLDER}/{DEV_FILE}" in settings.store or None)
+        worker.schedules.on_change = output.say
         place = _open_console(settings)
         output.say(*_introduction(settings, app, store, place).split("\n"))
         client = AsyncClient(store, "rota dev")
         client.brief = True
         changed = asyncio.create_task(next_change(changes))
-        scheduler = scheduler_beside(worker, settings)
+        scheduling = run_scheduler(scheduler_beside(worker, settings), worker, stop, int)
         console = [] if place is None else [load_server().serve(settings, place, stop)]
         try:
             view = until_first(stop.wait(), show_runs(client), asyncio.wait([changed]))
-            await until_all_end(stop, scheduler.run(stop), worker.run(stop), view, *console)
+            await until_all_end(stop, scheduling, worker.run(stop), view, *console)
         finally:
             changed.cancel()
             await client.close()
             await link.close()
     return changed.result() if changed.done() and not changed.cancelled() else None
-
-
-async def _apply(store: Store, app: App, *, prune: bool | None) -> None:
-    """Brings the schedules in line with the code."""
-    async with AsyncClient(store, "rota dev") as client:
-        try:
-            for each in await client.apply(app, prune=prune):
-                output.say(f"schedule {each.name}: {each.what}")
-        except RotaError as error:
-            output.complain(str(error))
 
 
 def _open_console(settings: Settings) -> socket.socket | None:

@@ -24,9 +24,8 @@ from rota.cli.render import output
 from rota.sched.base.errors import UsageError
 from rota.sched.client import default
 from rota.sched.client.client import AsyncClient
-from rota.sched.member.lifecycle import stop_on_signals, until, until_all_end, until_first
+from rota.sched.member.lifecycle import stop_on_signals, until, until_all_end
 from rota.sched.store import open_store
-lazy from rota.cli.keep_schedules import ScheduleKeeper
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.member.settings import Settings
 lazy from rota.sched.scheduler.service import Scheduler, tune_collections
@@ -47,7 +46,7 @@ lazy from rota.workers.service import Worker, refuse_green_threads, run_worker
     },
 )
 def run(app: list[str] | None, queue: list[str] | None, **options: Any) -> None:
-    """Run a scheduler and a worker, and store the app's schedules.
+    """Run a scheduler and a worker.
 
     On Postgres, or with RabbitMQ, any number of these commands can run side by side. It runs until SIGTERM or SIGINT, then finishes
     its runs or hands them back, within --drain-timeout. It logs to stderr, with --json as JSON lines.
@@ -98,24 +97,25 @@ def scheduler_beside(worker: Worker | WorkerProcesses, settings: Settings) -> Sc
     return scheduler
 
 
+async def run_scheduler(
+    scheduler: Scheduler, worker: Worker | WorkerProcesses, stop: asyncio.Event, on_start: Callable[[], object]
+) -> None:
+    """Runs a scheduler once the worker beside it has stored its schedules, so that no outdated schedule fires."""
+    await until(lambda: worker.started or stop.is_set(), math.inf, 0.02)
+    if not stop.is_set():
+        on_start()
+        await scheduler.run(stop)
+
+
 async def _run_both(
-    settings: Settings, app: App, worker: Worker | WorkerProcesses, stop: asyncio.Event, on_start: Callable[[], object]
+    settings: Settings, _: App, worker: Worker | WorkerProcesses, stop: asyncio.Event, on_start: Callable[[], object]
 ) -> None:
     """Runs a worker and a scheduler until `stop` is set, or until one of them ends."""
     scheduler = scheduler_beside(worker, settings)
-
-    async def schedule(keeper: ScheduleKeeper) -> None:
-        # Code whose worker cannot start must not change the schedules. And the scheduler must not run those that are outdated.
-        await until(lambda: worker.started or stop.is_set(), math.inf, 0.02)
-        if not stop.is_set():
-            await keeper.check()
-            on_start()
-            await until_all_end(stop, scheduler.run(stop), until_first(stop.wait(), keeper.run(settings.beat)))
-
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(AsyncClient(open_store(settings.store), "rota run"))
         await client.run(client.store.identity())  # fails at once if the store is not usable
         if settings.broker == LOCAL:
             stack.enter_context(alone(client.store))
             await recover(client.store, client, settings.lease)
-        await until_all_end(stop, worker.run(stop), schedule(ScheduleKeeper(client, app, scheduler.stats)))
+        await until_all_end(stop, worker.run(stop), run_scheduler(scheduler, worker, stop, on_start))

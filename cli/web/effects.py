@@ -1,7 +1,7 @@
 """Counts what an action on one job or queue will change, for its confirmation page."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from rota.cli.actions import counted, subject_of
@@ -9,6 +9,7 @@ from rota.cli.render.output import by_state
 from rota.cli.web.formats import plain
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import RunKey
+from rota.sched.model.declared_schedules import undone_by_deploy
 from rota.sched.model.needs import OPEN
 from rota.sched.model.step_redrives import repeated
 from rota.sched.store.common.redrive_rules import with_refusals
@@ -37,7 +38,15 @@ async def effects(desk: Desk, query: Query, view: JobView, row: Row) -> dict[str
         lines += [f"The next tick is due at {plain(resume.then)}."] if resume.then else []
     elif do in {"cancel", "pause", "redrive", "discard"}:
         lines += _of_family(view, do)
+    if do in {"cancel", "update"} and view.job and "@" not in query["id"]:
+        lines += declared_warnings([view.job], do)
     return {"subject": subject, "effects": "\n".join(lines)}
+
+
+def declared_warnings(rows: Iterable[Mapping[str, Any]], do: str) -> list[str]:
+    """Says of each declared schedule among these jobs that a deploy undoes the action `do`, a cancel or an update."""
+    texts = (undone_by_deploy(row["name"], row["policy"], cancel=do == "cancel") for row in rows if row.get("name"))
+    return [f"{text[0].upper()}{text[1:]}." for text in texts if text]
 
 
 def _of_family(view: JobView, do: str) -> Iterator[str]:

@@ -78,6 +78,8 @@ class NamedSchedule(Submission):
     name: str = ""
     built_in: bool = False
     """An adapter has added this schedule by itself, so it does not show that the app's own schedules were loaded."""
+    of_host: bool = False
+    """Celery's adapter has added this schedule, so Rota's worker leaves it alone. A beat may be running the same entry."""
 
     def __init__(self, call: Call, when: Schedule, name: str, **options: Any) -> None:
         super().__init__(call, when, **options)
@@ -463,7 +465,7 @@ class App:
     def schedule(
         self, name: str, call: Call, when: Schedule, expect: Duration | None = None, **options: Unpack[ScheduleOptions]
     ) -> None:
-        """Declares a schedule. `rota run`, `rota dev` and `rota apply` store it.
+        """Declares a schedule. The app's workers store it when they start.
 
             app.schedule("nightly-refresh", refresh.call(), cron("0 2 * * *", tz="Europe/Paris"), expect="26h")
 
@@ -483,7 +485,7 @@ class App:
         if check_name(name, "name") in self.schedules:
             raise UsageError(f"app {self.name} already has a schedule {name!r}: give this one another name")
         every_option: Any = options if expect is None else {**options, "expect": expect}
-        with temporary_key():  # only `rota apply` needs a real one
+        with temporary_key():  # only storing it needs a real one
             new_job(call, when, name=name, **every_option)  # only to validate the arguments
         self.schedules[name] = NamedSchedule(call, when, name, **every_option)
 

@@ -5,7 +5,6 @@ those that people have submitted. `sched/store/common/apply.py` has the rules. A
 back.
 """
 
-import hashlib
 from collections.abc import Mapping, Sequence
 from typing import Any, Protocol, runtime_checkable
 
@@ -52,7 +51,7 @@ def applying(store: Store, app: AnyApp, by: str, *, prune: bool | None, dry_run:
     def steps() -> Steps[list[Applied]]:
         done = []
         for own in app.apps:
-            jobs = [_job(own, name) for name in own.schedules]
+            jobs = [declared_job(own, name) for name in own.schedules]
             found = yield from apply_schedules(store, own.name, jobs, by, prune=prune is not False)
             removed = [each.name for each in found if each.what == "removed"]
             if removed and not prune and all(each.built_in for each in own.schedules.values()):
@@ -71,13 +70,8 @@ def applying(store: Store, app: AnyApp, by: str, *, prune: bool | None, dry_run:
     return (yield from plans.surely(lambda _: txn, "apply again, which changes only what still differs"))
 
 
-def digests(app: AnyApp) -> dict[str, str]:
-    """Returns a hash of the declared schedules of each app, by the app's name."""
-    found = {own.name: sorted((name, _job(own, name).request) for name in own.schedules) for own in app.apps}
-    return {name: hashlib.sha256(repr(each).encode()).hexdigest()[:16] for name, each in found.items()}
-
-
-def _job(app: AnyApp, name: str) -> NewJob:
+def declared_job(app: AnyApp, name: str) -> NewJob:
+    """Builds the job for one of an app's schedules, with a new id."""
     declared = app.schedules[name]
     options: Any = {**declared.options, "name": name, "app": app.name}
     return requests.new_job(declared.call, declared.when, **options)

@@ -23,6 +23,7 @@ from rota.sched.base.durations import duration_text, offset_text, rough_text
 from rota.sched.base.errors import RotaError
 from rota.sched.base.version import __version__
 from rota.sched.member.lifecycle import end_at_once
+from rota.sched.model.declared_schedules import DECLARES
 from rota.sched.model.states import DRAINING
 from rota.sched.store.values import NewMember, OtherBroker
 from rota.sched.timing.zones import zone_source
@@ -223,7 +224,7 @@ class Heartbeat(threading.Thread):
         if self._silent >= STUCK_SECONDS:
             figures = {**figures, "degraded": [*figures.get("degraded", ()), "stuck_loop"]}
         if self._bare:
-            figures, self._bare = {DRAINING: figures[DRAINING]} if DRAINING in figures else {}, False
+            figures, self._bare = {name: figures[name] for name in (DRAINING, DECLARES) if name in figures}, False
         sent, self._in_time = now(), self._in_time or self._trust.valid
         at = self._link.run(self._store.beat(self._member, figures, watermark))
         if at is None:

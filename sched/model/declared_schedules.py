@@ -1,4 +1,4 @@
-"""The rules of `rota apply`, which stores the schedules that an app declares in its code. Pure.
+"""The rules by which workers and `rota apply` store the schedules that an app declares in its code. Pure.
 
 This module compares a declared schedule with the stored one. It also defines `Memory`, which keeps a later apply or
 upsert from restarting a schedule that has ended.
@@ -35,6 +35,9 @@ class Applied(NamedTuple):
     after: Mapping[str, Any]
     next_ticks: tuple[str, ...] = ()
 
+
+DECLARES, UNSTORED = "declares", "schedules_not_stored"
+"""The figures of a worker with the hashes of its schedules, and with the reason why the store has other ones."""
 
 SUBMITTED = ""
 """Stands in the place of an app for the `Memory` of a schedule that was submitted."""
@@ -105,6 +108,14 @@ def owner(policy: object) -> str | None:
     return policy.get("app") if isinstance(policy, dict) else None
 
 
+def undone_by_deploy(name: object, policy: object, *, cancel: bool) -> str | None:
+    """The warning for a user who updates or cancels a declared schedule. None for any other job."""
+    if (app := owner(policy)) is None:
+        return None
+    what, remedy = ("cancel", "remove it from the code, or pause it") if cancel else ("change", "change the code, too")
+    return f"app {app} declares schedule {name}, so the next deploy or restart of a worker undoes this {what}: {remedy}"
+
+
 def stored_schedule(value: Any) -> Schedule | None:
     """Parses the schedule in a job's row. None if it is invalid, for example after someone has edited the row."""
     try:
@@ -144,7 +155,7 @@ def update_to(job: NewJob, by: str, reason: str | None = None) -> Update:
     own = job.policy
     retry = own.retry and {name: own.retry.get(name) for name in NUMBERS}  # None removes a number
     parts = {"queue": job.queue, **{name: getattr(own, name) for name in OWN}, "retry": retry}
-    return Update(by, reason, when=job.when, args=json.loads(job.args), parts=parts, checked=True)
+    return Update(by, reason, when=job.when, args=json.loads(job.args), parts=parts, checked=True, from_code=True)
 
 
 def _definition(row: Mapping[str, Any]) -> Definition:

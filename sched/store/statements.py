@@ -626,6 +626,15 @@ class Statements(Protocol):
     def lock_declarations(self) -> Steps[None]:
         """Waits for other applies, and keeps them waiting until the end of the transaction."""
 
+    def declared_jobs(self, app: str, names: Sequence[str]) -> Steps[list[str]]:
+        """The ids of the named jobs that this app has declared, or that have one of these names."""
+
+    def declaring_workers(self, app: str, seconds: float) -> Steps[list[tuple[int, bool]]]:
+        """The workers that report this app under `declares`, and are live or have ended within `seconds`.
+
+        Returns the id of each, and whether it is live.
+        """
+
     def declarations(self, names: Sequence[str]) -> Steps[dict[str, str]]:
         """The texts that `write_declarations` has stored under these names."""
 

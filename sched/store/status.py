@@ -9,6 +9,7 @@ from datetime import datetime
 from typing import Any, get_args
 
 from rota.sched.base.durations import rough_text, seconds_between
+from rota.sched.model.declared_schedules import DECLARES, UNSTORED
 from rota.sched.model.metrics import COUNTERS, Lag, last_hour, percentiles, run_seconds, totals
 from rota.sched.model.states import OUTCOMES
 lazy from rota.sched.model.names import Clash
@@ -76,6 +77,10 @@ DEGRADED = {
     "handler_clash": (
         "apps that serve the same queue have handlers of the same name, so one may run the other's jobs",
         "run `rota doctor` to see which, and rename one of the handlers or separate the queues",
+    ),
+    UNSTORED: (
+        "a worker cannot store the schedules that its app declares, so the stored ones may differ from its code",
+        "remove the cause; if workers disagree after a deploy, look for a schedule that depends on the clock or the host",
     ),
     "stuck_threads": (
         "threads are still running after their attempts have timed out or ended, and other runs may wait for them",
@@ -266,6 +271,10 @@ def summary(  # noqa: PLR0913 - one for each part of the status
         if m["state"] == "live"
         for code, cause in m["stats"].get("causes", {}).items()
     }
+    for m in members:  # not among a member's own problems, which would make it fail its readiness check
+        if m["state"] == "live" and (cause := m["stats"].get(UNSTORED)):
+            words.add(UNSTORED)
+            causes[UNSTORED] = f"worker {m['id']}: {cause}"
     return replace(view, causes=causes, degraded=sorted({*words, *_degraded(view, due_s, held)}))
 
 
@@ -287,7 +296,7 @@ def _corrected(queue: str, depth: Row, workers: Sequence[Row], *, wanted: bool) 
     if counted != 0:
         return depth
     serving = sum(queue in each.get("serves", ()) for each in workers if not each.get("degraded"))
-    consumers = serving or (0 if all(each.keys() - {"day", "weights"} for each in workers) else None)
+    consumers = serving or (0 if all(each.keys() - {"day", "weights", DECLARES} for each in workers) else None)
     return {**depth, "consumers": consumers, **({} if serving or wanted else {"ready": 0})}
 
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from load import retry_until_answered
-from rota import App, Call, Client, Submission
-from versions import declare
+from rota import Call, Client, Submission
 
 if TYPE_CHECKING:
     from accounts import Acknowledged
@@ -17,23 +16,16 @@ JOBS = 12
 
 
 class Releases:
-    """Does what a deploy does besides restarting members: it applies the schedules, and its web servers submit jobs."""
+    """Does what a deploy does besides restarting members: its web servers submit jobs. Its workers store the schedules."""
 
     def __init__(self, world: World, acks: Acknowledged) -> None:
         self._world = world
         self._acks = acks
         self.version = 0
 
-    def apply(self, app: App | None = None) -> None:
-        """Store the schedules of an app, by default those of the current version."""
-        with Client.open(self._world.store_url) as client:
-            declared = app or declare(App("demo"), self.version)
-            retry_until_answered(self._world, lambda: client.apply(declared, prune=True))
-
     def release(self) -> dict[str, str]:
-        """Let the next version apply its schedules and submit jobs. Return the environment of its workers."""
+        """Let the next version submit jobs. Return the environment of its workers."""
         self.version += 1
-        self.apply()
         keys = [f"version-{self.version}-{n}" for n in range(JOBS)]
         calls = [Call("changing_effect", {"key": key, "made_by": self.version, "note": "new"}, "demo") for key in keys]
         with Client.open(self._world.store_url) as client:
@@ -46,5 +38,5 @@ class Releases:
         return {"CHAOS_VERSION": str(self.version)}
 
     def end(self) -> None:
-        """Cancel the declared schedules."""
-        self.apply(App("demo"))
+        """Deploy the current version without its schedules, so that its workers remove them."""
+        self._world.crew.deploy({"CHAOS_UNSCHEDULED": "1"})

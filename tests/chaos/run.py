@@ -186,7 +186,6 @@ class Run:
         """Submit the jobs and cause the faults of the plan."""
         self.progress.restart()
         schedules(self.world.store_url, self.acks)
-        self.releases.apply()
         self.batches.start()
         for sender in self.senders.values():
             self._thread(sender.run)
@@ -273,6 +272,7 @@ class Run:
         for job in self.acks.schedules:
             retry_until_answered(self.world, partial(self.client.cancel, job))
         self._reaches(lambda: self._bonuses() > 0, SETTLE)
+        self._reaches(self.faults.silences.settled, SETTLE)  # a drain would close their connections
         self.releases.end()
         self._reaches(lambda: self._redrive() and self.batches.settled(), SETTLE)
         self.batches.cancel_schedules()
@@ -283,7 +283,6 @@ class Run:
         while heard < (heard := self.chats.heard()):  # a slow machine may still have many signals to send
             self._reaches(lambda: self._redrive() and self.chats.settled(), SETTLE)
         self._reaches(lambda: self._redrive() and self.accounts.settled(), SETTLE)
-        self._reaches(self.faults.silences.settled, SETTLE)  # the drain would close their connections
         if (paid := self._bonuses()) != 1:
             self.acks.errors.append(f"a declared schedule with max_runs=1 had {paid} effects")
 

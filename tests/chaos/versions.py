@@ -34,6 +34,8 @@ def declare(app: App, version: int) -> App:
 
     limit = Limit(f"bank-{version}", running=MOST - version % 2)
     handler = app.handler(name="changing_effect", limit=limit)(later if version else first)
+    if os.environ.get("CHAOS_UNSCHEDULED"):
+        return app
     app.schedule(BONUS, handler.call(BONUS, known(0)), every(1, max_runs=1))
     app.schedule("changed", handler.call("changed", known(version)), every(2 + version % 2))
     app.schedule(f"only-in-{version}", handler.call("replaced", known(version)), every(3))

@@ -35,6 +35,7 @@ from rota.sched.member.monitor import close_port
 from rota.sched.store.transaction import transaction
 from rota.workers.hosted.line import Described, Order, Spec, decode, encode
 from rota.workers.hosted.reports import REPORTS
+from rota.workers.keep_schedules import ScheduleKeeper
 from rota.workers.running.isolated import Isolated
 from rota.workers.runtime import event_loop
 from rota.workers.runtime.forks import close_in_forks
@@ -184,6 +185,10 @@ class Bridge(Worker):
     def __init__(self, spec: Spec, app: App) -> None:
         super().__init__(spec.settings, app, spec.prepare)
         self._spec, self._stop = spec, asyncio.Event()
+        if (
+            spec.prepare is None
+        ):  # `celery worker` has started the host, which may not have imported the app's schedules
+            self.schedules = ScheduleKeeper(self._store, self._end_link, (), self._stats)
         self._isolated = _Elsewhere(spec.settings, spec.prepare, self.metrics)
         self._isolated.bridge = self
         self._pipeline: Pipeline | None = None

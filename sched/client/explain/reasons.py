@@ -165,7 +165,7 @@ FACTS = {
     "dead": "{run:The} failed for good at {run[died_at]:time}: {run[reason]}.",
     "child_succeeded": "Its child has since succeeded, and this run needs a redrive.",
     "child_is_live": "Its child has since been redriven, and this run needs a redrive.",
-    "declared": "An app declares this schedule, so make any change in its code, too. Otherwise `rota apply` undoes it.",
+    "declared": "An app declares this schedule, so make any change in its code, too. Otherwise the next deploy undoes it.",
     "old_steps": "Its steps are from Rota 0.5, which did not note what a handler does outside them. Before a redrive, check the handler: it may have submitted an undoing, or a job that it would submit again.",
     "no_safe_redrive": "A plain redrive may not make all its children succeed, and --from-step may repeat their work. `rota members {job:short} --deep` shows what has become of each.",
     "dead_and_replaced": "Job {job:short} has replaced it, so it never runs again.",

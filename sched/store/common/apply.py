@@ -1,11 +1,11 @@
-"""`rota apply`: changes the stored schedules of an app to match those that its code declares, in one transaction.
+"""Changes the stored schedules of an app to match its code, in one transaction. Workers and `rota apply` use this.
 
 A schedule that has a row in `job` is compared with the code. A schedule without a row is new, has ended or was
 cancelled. It gets a new job if its declaration still allows a *tick* (a time to run): one before its `end`, and within
 `max_runs` (`schedule_jobs.py`).
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
@@ -36,27 +36,35 @@ lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Steps
 
 
-def apply_schedules(store: Store, app: str, jobs: Sequence[NewJob], by: str, *, prune: bool) -> Steps[list[Applied]]:
+def apply_schedules(  # noqa: PLR0913 - the whole request
+    store: Store, app: str, jobs: Sequence[NewJob], by: str, *, prune: bool, keeps: Callable[[Row], bool] | None = None
+) -> Steps[list[Applied]]:
     """Stores the declared schedules `jobs`, and returns what differed. Raises Conflict if a name belongs to another schedule.
 
     prune: also end the app's other schedules.
+    keeps: selects the stored schedules of this app that have to stay as they are.
     """
     yield from store.lock_declarations()
-    rows = (yield from store.find("schedule", Filter(limit=None)).steps()).rows
-    named = {row["name"]: row for row in rows if row["name"]}
+    ids = yield from store.declared_jobs(app, [str(job.name) for job in jobs])
+    named = {}
+    for brief in (yield from store.rows("schedule", Filter(jobs=ids, limit=None))) if ids else ():
+        if row := (yield from whole(store, "schedule", brief)):
+            named[row["name"]] = row
+    kept = {name for name, row in named.items() if keeps and owner(row["policy"]) == app and keeps(row)}
+    jobs, named = [job for job in jobs if job.name not in kept], {n: row for n, row in named.items() if n not in kept}
     work = _Apply(store, app, by, (yield from store.clock()))
     yield from work.recall([str(job.name) for job in jobs])
     done = []
     for job in jobs:
-        row = named.pop(job.name, None)
-        step = yield from work.declare(job, row and (yield from whole(store, "schedule", row)))
+        step = yield from work.declare(job, named.pop(job.name, None))
         done += [step] if step else []
     yield from work.finish()
     done = [step._replace(next_ticks=work.ticks.get(step.name, ())) for step in done]
     for name, row in sorted(named.items()):
         if prune and owner(row["policy"]) == app and (stored := (yield from store.lock_job(row["id"], None))):
             yield from note_declared(store, row["id"], stored, cancelled=True)
-            yield from end_locked(store, row["id"], stored, Cancel(by, f"no longer in the code of app {app}"))
+            cancel = Cancel(by, f"no longer in the code of app {app}", from_code=True)
+            yield from end_locked(store, row["id"], stored, cancel)
             done.append(Applied(name, "removed", {}, {}))
     return done
 
@@ -127,7 +135,7 @@ class _Apply:
             return (yield from self._without_row(job, None))
         memory = yield from note_declared(self.store, job_id, row)
         self.known[step.name][self.app] = memory
-        cancel = Cancel(self.by, self.reason)
+        cancel = Cancel(self.by, self.reason, from_code=True)
         try:
             if (row.handler, row.tenant) == (job.handler, job.tenant):
                 edited = yield from self.store.change(job_id, update_to(job, self.by, self.reason)).steps()

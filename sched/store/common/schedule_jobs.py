@@ -38,7 +38,7 @@ def retimed(store: Store, job_id: str, row: StoredJob, job: NewJob, by: str) -> 
 
     Returns the job as it is then. Raises Exhausted if it would have no further tick.
     """
-    yield from LockedJob.of(store, job_id, row).carry_out(Update(by, when=job.when))
+    yield from LockedJob.of(store, job_id, row).carry_out(Update(by, when=job.when, from_code=True))
     changed = yield from store.lock_job(job_id, None)
     assert changed is not None
     return LockedJob.of(store, job_id, changed)

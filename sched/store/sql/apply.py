@@ -1,9 +1,12 @@
 """Statements that store what `rota apply` remembers, in the SQL store (`sched/store/common/apply.py`)."""
 
+import json
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import sqlalchemy as sa
+from rota.sched.base.durations import shifted
+from rota.sched.model.declared_schedules import DECLARES
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions
 from rota.sched.store.sql.changes import cancel_job
@@ -13,6 +16,20 @@ lazy from rota.sched.store.sql.base import Base
 
 def lock_declarations(store: Base) -> Steps[None]:
     yield from store.lock_turns()
+
+
+def declared_jobs(app: str, names: Sequence[str]) -> Steps[list[str]]:
+    j = t.job.c
+    own = yield Query(sa.select(j.id).where(j.name.is_not(None), j.app == app))
+    named = yield from in_portions(sa.select(j.id).where(j.name.in_(KEYS)), names)
+    return sorted({job_id for (job_id,) in (*own, *named)})
+
+
+def declaring_workers(store: Base, app: str, seconds: float) -> Steps[list[tuple[int, bool]]]:
+    m, now = t.member.c, (yield from store.now())
+    recent = (m.state == "live") | (m.ended_at > shifted(now, -seconds))
+    rows = yield Query(sa.select(m.id, m.state, m.stats).where(m.kind == "worker", recent))
+    return [(member, state == "live") for member, state, stats in rows if app in json.loads(stats).get(DECLARES, ())]
 
 
 def declarations(names: Sequence[str]) -> Steps[dict[str, str]]:

@@ -6,6 +6,8 @@ import os
 import re
 import socket
 from contextlib import closing
+from datetime import timedelta
+from itertools import pairwise
 from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import urlopen
@@ -56,6 +58,9 @@ def connect():
 
 for name in os.environ.get("SCHEDULES", "").split():
     app.schedule(name, ping.call(), every("1000d"))
+if seconds := os.environ.get("TICK"):
+    app.schedule("same", ping.call(), every("1s", misfire="run_all", catchup_limit=1000))
+    app.schedule("changed", ping.call(), every("1s", misfire="run_all", catchup_limit=1000), timeout=int(seconds))
 """
 LIVE = "select count(*) from rota.member where state = 'live'"
 
@@ -152,14 +157,51 @@ def test_an_old_version_that_restarts_leaves_the_schedules_to_the_one_that_remai
         with Client.open(shop.store) as client:
             return sorted(job["name"] for job in client.schedules())
 
-    reported = "select count(*) from rota.member where state = 'live' and stats::jsonb ? 'declares'"
     new = started(shop, SCHEDULES="kept added")
-    shop.until("its heartbeat", lambda: shop.value(reported))
     old = started(shop, SCHEDULES="kept dropped")
-    assert "waits until that has stopped" in shop.log_of(old)
-    assert names() == ["added", "kept"]
+    assert "declare other versions of these schedules: added, dropped" in shop.log_of(old)
+    assert names() == ["added", "dropped", "kept"]
     stop(new)  # a rollback
     shop.until("the schedules of the old version", lambda: names() == ["dropped", "kept"])
+
+
+def test_three_workers_that_deploy_and_roll_back_run_each_tick_once(shop):
+    def start(version):
+        shop.env |= {"TICK": str(version), "SCHEDULES": f"only-{version}"}
+        worker = shop.start("worker")
+        shop.until("the worker", lambda: re.search(r"worker \d+ joined", shop.log_of(worker)))
+        return worker
+
+    def ticks(name):
+        runs = "select scheduled_for, outcome from rota.history where job_id = %s order by 1"
+        return shop.db.execute(runs, [ids[name]]).fetchall()
+
+    def until_deployed(version):
+        def stored():
+            return {job["name"]: job["policy"].get("timeout") for job in client.schedules()}
+
+        shop.until("the schedules", lambda: stored() == {"same": None, "changed": version, f"only-{version}": None})
+
+    shop.rota("migrate")
+    shop.start("scheduler")
+    with Client.open(shop.store) as client:
+        workers = [start(100) for _ in range(3)]
+        until_deployed(100)
+        ids = {name: client.get(name).id for name in ("same", "changed")}
+        for version in (200, 100):
+            for place, old in enumerate(workers):
+                workers[place] = start(version)
+                stop(old)
+            until_deployed(version)
+            now = shop.value("select now()")
+            shop.until("later ticks", lambda now=now: all(any(at > now for at, _ in ticks(name)) for name in ids))
+    live = "select count(*) from rota.run where scheduled_for <= %s"
+    shop.until("the earlier runs", lambda: not shop.value(live, now))
+    for name in ids:
+        times, outcomes = zip(*(run for run in ticks(name) if run[0] <= now), strict=True)
+        assert set(outcomes) == {"succeeded"}
+        assert {later - earlier for earlier, later in pairwise(times)} == {timedelta(seconds=1)}
+        assert now - times[-1] < timedelta(seconds=1)
 
 
 def test_it_ends_with_an_error_and_stores_no_schedule_if_its_worker_cannot_start(shop):
@@ -207,9 +249,15 @@ def add(x, y):
 """
 
 
-def test_it_runs_the_tasks_and_the_beat_of_a_celery_app(shop):
+def test_it_runs_the_tasks_of_a_celery_app_and_leaves_its_beat_to_rota_apply(shop):
     (shop.logs / "tasks.py").write_text(TASKS)
+    first = started(shop, "tasks:app", "--concurrency", "1")
+    assert shop.value("select count(*) from rota.job") == 0
+    stop(first)
+    shop.rota("apply", "tasks:app")
+    (shop.logs / "tasks.py").write_text(TASKS.replace("app.conf.beat_schedule", "entries"))
     process = started(shop, "tasks:app", "--concurrency", "1")
+    assert shop.value("select name from rota.job") == "sum"
     shop.until("a tick", lambda: shop.value("select count(*) from rota.history where outcome = 'succeeded'"))
     stop(process)
     assert shop.value(LIVE) == 0

@@ -109,7 +109,6 @@ def store(request, members, monkeypatch):
         monkeypatch.setenv("PGOPTIONS", "-c search_path=public")
         monkeypatch.setenv("ROTA_STORE", url)
         monkeypatch.setenv("ROTA_BROKER", request.getfixturevalue("broker_url"))
-        assert members("apply", "shop:app", "--yes").wait() == 0
         members("scheduler", ROTA_STORE=trust.as_role("owner", url))
         members("worker", "shop:app", ROTA_STORE=trust.as_role("worker", url))
         return url

@@ -183,6 +183,8 @@ app.schedule("nightly", refresh.call(), cron("* 2 * * *"))
     assert re.search("nightly: .* every minute", run("apply", "deployed_app:app", "--dry-run").stderr)
     assert json.loads(rota("--json"))["what"] == "added"
     assert run("apply", "deployed_app:app").output == "the schedules of app shop are up to date\n"
+    for words in (("cancel", "nightly"), ("update", "nightly", "--tz", "Europe/Rome")):
+        assert "the next deploy or restart of a worker undoes this" in run(*words, "--dry-run").stderr
     assert "every minute" in run("update", "nightly", "--cron", "* 3 * * *").stderr
     schedules = sys.modules["deployed_app"].app.schedules
     schedules["daily"] = schedules.pop("nightly")

@@ -5,7 +5,7 @@ import re
 from urllib.parse import urlencode
 
 import pytest
-from rota import Call, Context, after, every
+from rota import App, Call, Context, after, every
 from rota.cli.render.output import when
 from rota.cli.web.formats import code
 from rota.sched.base.durations import shifted
@@ -158,3 +158,16 @@ def test_a_reason_has_no_raw_backticks_or_times(place):
         "&lt;b&gt; through 2026-11-30 02:00:00 UTC, run 7c0e of 2026-11-30 02:00:00 UTC: "
         f"<code>rota show 7c0e@{at}</code> &lt;img"
     )
+
+
+def test_a_confirmation_says_that_a_deploy_undoes_the_change_of_a_declared_schedule(shop, shown):
+    app = App("mailer")
+    app.schedule("digest", send(), every("1h"))
+    shop.client.apply(app)
+    own = shop.client.submit(send(), every("1h"), name="own")
+    says = "App mailer declares schedule digest, so the next deploy or restart of a worker undoes this"
+    assert f"{says} cancel" in text(shown("/do", do="cancel", id="digest"))
+    assert f"{says} change" in text(shown("/do", do="update", id="digest"))
+    ticked = {f"row:{each}": "scheduled" for each in (own.id, shop.client.get("digest").id)}
+    assert text(shown("/do", do="cancel", rows="upcoming", **ticked)).count("next deploy") == 1
+    assert "next deploy" not in text(shown("/do", do="pause", id="digest"))

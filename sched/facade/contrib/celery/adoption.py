@@ -208,7 +208,7 @@ def _add_reports(app: App, celery: Any) -> None:  # noqa: C901 - four handlers
         handler.hosted, handler.thread_hook = True, _fresh_connections
     if celery.conf.result_backend:
         app.schedule(_cancels_name(app), find_cancels.call(), every(CANCEL_SECONDS, overlap="skip"))
-        app.schedules[_cancels_name(app)].built_in = True
+        app.schedules[_cancels_name(app)].built_in = app.schedules[_cancels_name(app)].of_host = True
 
 
 def _cancels_name(app: App) -> str:

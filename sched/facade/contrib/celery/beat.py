@@ -57,7 +57,7 @@ def declare_entry(app: App, celery: Any, name: str, entry: Mapping[str, Any]) ->
             entry = {**entry, "options": options | {"headers": headers}}
         when, tick = times_of(celery, entry["schedule"], relative=bool(entry.get("relative"))), tick_of(celery, entry)
         app.schedule(own, tick.call, when, (entry.get("options") or {}).get("expect"), timeout=tick.timeout)
-    app.schedules[own].built_in = name == CLEANUP
+    app.schedules[own].built_in, app.schedules[own].of_host = name == CLEANUP, True
     return own
 
 

@@ -129,7 +129,7 @@ def _names(celery: Any) -> Iterator[Check]:
 def _schedules(celery: Any) -> Iterator[Check]:
     """Checks the beat entries. The findings matter only to projects that replace beat with Rota's schedules."""
     app, entries, only = App(app_name(celery)), beat.entries(celery), "If Rota's schedules replace beat,"
-    refusal = "`rota apply` and `rota worker` store no schedule at all, because of"
+    refusal = "`rota apply` stores no schedule at all, because of"
     for name, entry in entries.items():
         try:
             own = beat.declare_entry(app, celery, name, entry)

@@ -46,6 +46,7 @@ def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
     client.close()
     natives = [each for each in others if not each.launch]
     loads = bool(natives or start.main or own.worker_hooks[1:] or not all(h.hosted for h in own.handlers.values()))
+    loads = loads or not all(each.of_host for each in own.schedules.values())
     queues = {h.queue for h in own.handlers.values() if not h.hosted}.union(*map(queues_of, natives))
     launch = celery.rota_launch = Launch(settings, () if settings.queues else queues, loads, start.prepare, start.main)
     stopping, workers = threading.Event(), list[Any]()

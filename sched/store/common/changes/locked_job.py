@@ -13,10 +13,20 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Conflict, Refused
 from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import loads
+from rota.sched.base.user_warnings import warn_user
 from rota.sched.handlers.signature import check_args
 from rota.sched.model import edits
-from rota.sched.model.declared_schedules import SUBMITTED, Memory, memories, memories_text, owner, stored_schedule
+from rota.sched.model.declared_schedules import (
+    SUBMITTED,
+    Memory,
+    memories,
+    memories_text,
+    owner,
+    stored_schedule,
+    undone_by_deploy,
+)
 from rota.sched.model.edits import (
+    Cancel,
     Change,
     Definition,
     Edited,
@@ -63,6 +73,12 @@ def note_declared(store: Store, job_id: str, row: StoredJob, *, cancelled: bool 
     if memory != known.get(app):
         yield from store.write_declarations({row.name: memories_text({**known, app: memory})})
     return memory
+
+
+def warn_if_declared(row: StoredJob, change: Update | Cancel) -> None:
+    """Warns a user who is about to change a declared schedule by hand."""
+    if not change.from_code and (text := undone_by_deploy(row.name, row.policy, cancel=isinstance(change, Cancel))):
+        warn_user(text)
 
 
 def _set_pause(store: Store, name: str, change: Pause | Resume) -> Steps[PauseResult]:
@@ -222,6 +238,8 @@ class LockedJob:
             self._check_overlap(new.when)
         dropped = edits.dropped_args(self.row.args, change.args)
         plan, version = (yield from self._amended(new)), version + (new != old)
+        if new != old:
+            warn_if_declared(self.row, change)
         run = None if change.dry_run else (yield from self._store(change, new, version, plan))
         settled = plan.settled
         assert settled.next is not None

@@ -12,10 +12,23 @@ insert into rota.applied_schedule (name, memories) select * from unnest(%s::text
 on conflict (name) do update set memories = excluded.memories
 """
 FORMER_JOBS = "select name, job_id::text from rota.former_name where name = any(%s::text[])"
+DECLARED = "select id::text from rota.job where name is not null and (app = %s or name = any(%s::text[]))"
+WORKERS = """
+select id, state = 'live' from rota.member
+where (state = 'live' or (state <> 'live' and ended_at > now() - make_interval(secs => %s))) and stats -> 'declares' ? %s
+"""
 
 
 def lock_declarations() -> Steps[None]:
     yield Query(LOCK)
+
+
+def declared_jobs(app: str, names: Sequence[str]) -> Steps[list[str]]:
+    return [job_id for (job_id,) in (yield Query(DECLARED, [app, list(names)]))]
+
+
+def declaring_workers(app: str, seconds: float) -> Steps[list[tuple[int, bool]]]:
+    return [(member, live) for member, live in (yield Query(WORKERS, [seconds, app]))]
 
 
 def declarations(names: Sequence[str]) -> Steps[dict[str, str]]:
