@@ -79,7 +79,7 @@ class NamedSchedule(Submission):
     built_in: bool = False
     """An adapter has added this schedule by itself, so it does not show that the app's own schedules were loaded."""
     of_host: bool = False
-    """Celery's adapter has added this schedule, so Rota's worker leaves it alone. A beat may be running the same entry."""
+    """This schedule belongs to a hosted framework, whose own scheduler may be running it. So workers leave it alone."""
 
     def __init__(self, call: Call, when: Schedule, name: str, **options: Any) -> None:
         super().__init__(call, when, **options)

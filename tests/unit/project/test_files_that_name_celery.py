@@ -5,6 +5,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[3]
 ROOMS = ("sched/facade/contrib/celery/", "sched/facade/contrib/celery_envelope.py", "workers/hosted/")
 OTHERS = {
+    "cli/commands/apply.py": "the help of the command that takes over beat",
     "cli/commands/celery_beat.py": "a command for Celery's users",
     "cli/commands/dev.py": "the help of an option",
     "cli/commands/doctor/__init__.py": "a command that checks a Celery app",
