@@ -20,7 +20,6 @@ from rota.sched.member.lifecycle import tolerant
 from rota.sched.model.declared_schedules import DECLARES, UNSTORED, Applied, memories
 from rota.sched.store.common.apply import apply_schedules
 from rota.sched.store.transaction import Steps, Transaction, transaction
-from rota.workers.hosted.reports import is_of_host
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.member.stats import Stats
 lazy from rota.sched.store.protocol import AsyncLink, Store
@@ -35,10 +34,17 @@ OVERLAP_SECONDS = 60.0
 
 
 class ScheduleKeeper:
-    """Keeps the schedules of all apps of a worker."""
+    """Keeps the schedules of all apps of a worker. `of_host` selects the stored ones that a hosted framework owns."""
 
-    def __init__(self, store: Store, link: AsyncLink, apps: Sequence[App], stats: Stats) -> None:
-        self._apps, self._stats = [_AppSchedules(store, link, app) for app in apps], stats
+    def __init__(
+        self,
+        store: Store,
+        link: AsyncLink,
+        apps: Sequence[App],
+        stats: Stats,
+        of_host: Callable[[Row], bool] = lambda _: False,
+    ) -> None:
+        self._apps, self._stats = [_AppSchedules(store, link, app, of_host) for app in apps], stats
         self.declares = {each.name: each.hashes for each in self._apps}
         """The hash of each schedule, by app and name. The store must have these before the worker's first check."""
         self.on_change: Callable[[str], None] = log.info
@@ -54,8 +60,9 @@ class ScheduleKeeper:
 class _AppSchedules:
     """The schedules of one app, and what the worker knows about that app's other workers."""
 
-    def __init__(self, store: Store, link: AsyncLink, app: App) -> None:
+    def __init__(self, store: Store, link: AsyncLink, app: App, of_host: Callable[[Row], bool]) -> None:
         self._store, self._link, self._app, self.name = store, link, app, app.name
+        self._of_host = of_host
         self.hashes = {name: self._hash(name) for name, each in app.schedules.items() if not each.of_host}
         self._workers: set[tuple[int, bool]] = set()
         self._checked_at = math.inf
@@ -136,7 +143,7 @@ class _AppSchedules:
                 kept.add(name)
 
         def keeps(row: Row) -> bool:
-            return row["name"] in kept or (row["name"] not in own and is_of_host(row))
+            return row["name"] in kept or (row["name"] not in own and self._of_host(row))
 
         jobs = [declared_job(self._app, name) for name in names if name is not None]
         return (
