@@ -34,7 +34,7 @@ from rota.sched.member.lifecycle import STOP_SIGNALS, end_after, end_at_once, hi
 from rota.sched.member.monitor import close_port
 from rota.sched.store.transaction import transaction
 from rota.workers.hosted.line import Described, Order, Spec, decode, encode
-from rota.workers.hosted.reports import REPORTS
+from rota.workers.hosted.reports import REPORTS, is_of_host
 from rota.workers.keep_schedules import ScheduleKeeper
 from rota.workers.running.isolated import Isolated
 from rota.workers.runtime import event_loop
@@ -185,10 +185,9 @@ class Bridge(Worker):
     def __init__(self, spec: Spec, app: App) -> None:
         super().__init__(spec.settings, app, spec.prepare)
         self._spec, self._stop = spec, asyncio.Event()
-        if (
-            spec.prepare is None
-        ):  # `celery worker` has started the host, which may not have imported the app's schedules
-            self.schedules = ScheduleKeeper(self._store, self._end_link, (), self._stats)
+        # Under `celery worker`, which has no `prepare`, the host may not have imported the app's schedules.
+        apps = app.apps if spec.prepare else ()
+        self.schedules = ScheduleKeeper(self._store, self._end_link, apps, self._stats, is_of_host)
         self._isolated = _Elsewhere(spec.settings, spec.prepare, self.metrics)
         self._isolated.bridge = self
         self._pipeline: Pipeline | None = None

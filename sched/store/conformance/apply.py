@@ -161,16 +161,15 @@ def test_an_interval_that_was_stored_without_local_time_keeps_its_ticks(house: H
 
 
 def test_a_store_lists_the_workers_of_an_app_that_are_live_or_have_just_gone(house: House) -> None:
-    def workers() -> set[tuple[int, bool]]:
-        return {*house.run(Transaction("workers", lambda: house.store.declaring_workers("pay", 60.0), pinned=False))}
+    def workers(seconds: float) -> set[tuple[int, bool]]:
+        return {*house.run(Transaction("workers", lambda: house.store.declaring_workers("pay", seconds), pinned=False))}
 
     live, gone, other = (house.join("worker") for _ in range(3))
     for member, app in ((live, "pay"), (gone, "pay"), (other, "shop")):
         house.run(house.store.beat(member, {DECLARES: {app: {}}}, None))
     house.run(house.store.leave(gone))
-    assert workers() == {(live, True), (gone, False)}
-    house.bed.pass_time(120)
-    assert workers() == {(live, True)}
+    assert workers(3600) == {(live, True), (gone, False)}
+    assert workers(0) == {(live, True)}
 
 
 def test_an_apply_that_fails_changes_nothing(house: House) -> None:

@@ -9,6 +9,7 @@ from rota.sched.member.stats import Stats
 from rota.sched.store import open_store
 from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.values import NewMember
+from rota.workers.hosted.reports import is_of_host
 from rota.workers.keep_schedules import ScheduleKeeper
 
 from tests import trust
@@ -32,7 +33,9 @@ class Deployment:
 
     async def start(self, *apps):
         stats, member = Stats(), self.client.run(self.store.join(NewMember("worker", "host", 1, "99.0", 600.0)))
-        worker = SimpleNamespace(id=member, stats=stats, keeper=ScheduleKeeper(self.store, self, apps, stats))
+        worker = SimpleNamespace(
+            id=member, stats=stats, keeper=ScheduleKeeper(self.store, self, apps, stats, is_of_host)
+        )
         self.client.run(self.store.beat(member, stats.to_json(), None))
         self.live.append(worker)
         await worker.keeper.check(member)
