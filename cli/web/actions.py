@@ -15,7 +15,7 @@ from typing import Any
 
 from rota.cli.actions import ACTIONS, Action, counted, invocation, subject_of
 from rota.cli.render.output import by_state
-from rota.cli.web.effects import effects, of_queue
+from rota.cli.web.effects import declared_warnings, effects, of_queue
 from rota.cli.web.filters import filled, keywords
 from rota.cli.web.formats import FILTERS, described, label, of_jobs
 from rota.cli.web.run_lists import MOST, job_of, selection
@@ -78,7 +78,8 @@ async def ask(desk: Desk, query: Query) -> Context:
         return _page(action, fields | {name: query[name] for name in action.arguments[:1] if name in query})
     version, values = await _current(desk, query.get("id", ""))
     if "args" not in values:
-        fields["effects"] = "Its arguments have hidden parts. To change one, use `rota update --arg`."
+        hidden = "Its arguments have hidden parts. To change one, use `rota update --arg`."
+        fields["effects"] = f"{fields.get('effects', '')}\n{hidden}".strip()
     before = {f"was:{name}": value for name, value in values.items()}
     return _page(action, fields | values | before | {"version": version, "reason": ""})
 
@@ -168,6 +169,8 @@ async def _of_rows(desk: Desk, action: Action, query: Query) -> Context:
         lines.append(f"This leaves out {counted(found.schedules, 'schedule')}. To end a schedule, tick it in the list.")
     if refused := len(found.states) - len(targets):
         lines.append(f"This leaves out {counted(refused, 'run')} that cannot be redriven.")
+    if action.command == "cancel" and query["rows"] == "upcoming":
+        lines += declared_warnings(rows, "cancel")
     if found.more:
         lines.append(f"More than {MOST:,} match: repeat this for the others.")
     fields["effects"] = "\n".join(lines)

@@ -160,12 +160,14 @@ class Change[T]:
     by, reason: who requests the change and why, for the job's record.
     id: identifies the change. If it is sent twice with the same id, it takes effect once.
     sender: the AMQP user who sent the change. None for Python and the command line, which may change everything.
+    from_code: the change stores what an app declares, so no deploy undoes it.
     """
 
     by: str
     reason: str | None = None
     id: str = field(default_factory=new_job_id)
     sender: Sender | None = None
+    from_code: bool = field(default=False, kw_only=True)
 
     def __post_init__(self) -> None:
         check_text("" if self.reason is None else self.reason, "reason", requests.REASON_LIMIT)

@@ -13,7 +13,7 @@ from rota.sched.model.dead import PORTION, DeadFilter
 from rota.sched.model.edits import Cancel, Cancelled, Change, Pause, Paused, PauseResult, Resume, Trigger, Update
 from rota.sched.model.limits import PauseLimit
 from rota.sched.store.common.changes.cancel_many import target_of
-from rota.sched.store.common.changes.locked_job import LockedJob, note_declared
+from rota.sched.store.common.changes.locked_job import LockedJob, note_declared, warn_if_declared
 from rota.sched.store.common.changes.statements import StoredJob
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits.held import pause_runs, take_back
@@ -59,6 +59,7 @@ def _cancel(store: Store, job_id: str, tick: str | None, change: Cancel) -> Step
     """
     with suppress(ValueError, TypeError, RecursionError):  # a row that someone has damaged can still be cancelled
         if tick is None and (row := (yield from store.lock_job(job_id, None))):
+            warn_if_declared(row, change)
             yield from note_declared(store, job_id, row, cancelled=True)
     done = yield from store.cancel(job_id, tick, change)
     if done.nothing and tick is None:
