@@ -21,7 +21,7 @@ def needs_receipt(job: NewJob, *, hosted: bool) -> bool:
 
     Without it, the key refuses another time, as from the clock, and a job that was cancelled since.
 
-    hosted: a task of Celery or Django submits the job. Celery gives each message a key, and handles a cancelled one itself.
+    hosted: a task of another framework submits the job. The framework gives each message a key, and handles a cancelled one itself.
     """
     if job.signal:
         return not job.signal.key

@@ -214,14 +214,19 @@ async def test_a_replayed_command_keeps_its_sender_and_the_sender_cannot_be_forg
 
     def replay():
         env = {"ROTA_BROKER": broker_url, "ROTA_DEBUG": ""}
-        assert CliRunner().invoke(app, ["parked", "replay", "--all"], env=env).exit_code == 0
+        done = CliRunner().invoke(app, ["parked", "replay", "--all"], env=env)
+        assert (done.exit_code, done.output.count(": replayed"), "forged: another AMQP user" in done.output) == (
+            1,
+            2,
+            True,
+        )
 
     async with scheduler(store_url, broker_url):
         shop, mallory = users("shop"), users("mallory")
         job_id = (await request(admin, "job.submit", submit(**NIGHTLY)))["job_id"]
         mine = {"x-rota-user": admin.user, "x-rota-queue": "rota.q.mail"}
         assert "x-rota-user" in (await request(mallory, "job.cancel", {"id": job_id}, headers=mine))["error"]["message"]
-        # The alternate exchange parks these messages unchanged.
+        # A scheduler parks the first of these without a sender, and the alternate exchange parks the second unchanged.
         properties = pika.BasicProperties(type="job.cancel", user_id=mallory.user, headers=mine, message_id="forged")
         for key in ("job.typo", delay_route(1, "mail")[1]):
             mallory.channel.basic_publish("rota.submit", key, json.dumps({"id": job_id}).encode(), properties)
@@ -231,9 +236,11 @@ async def test_a_replayed_command_keeps_its_sender_and_the_sender_cannot_be_forg
         await asyncio.to_thread(replay)
         await until_async(lambda: rows(store_url, "select 1 from rota.job where tenant = 'acme'"), "the submit")
         assert rows(store_url, "select submitter from rota.job where tenant = 'acme'") == [(shop.user,)]
-        for _ in range(2):
-            left, _ = await parked(admin)
-            assert (left.message_id, left.headers["x-rota-user"]) == ("forged", mallory.user)
+        left = [(await parked(admin))[0] for _ in range(2)]
+        assert {(each.message_id, each.headers["x-rota-user"]) for each in left} == {
+            ("forged", ""),
+            ("forged", mallory.user),
+        }
         assert rows(store_url, "select 1 from rota.job where name = 'nightly'")
 
 

@@ -14,7 +14,7 @@ from rota.sched.model.edits import Cancel, Cancelled, Change, Pause, Paused, Pau
 from rota.sched.model.limits import PauseLimit
 from rota.sched.model.limits.held import is_under_pause
 from rota.sched.store.common.changes.cancel_many import target_of
-from rota.sched.store.common.changes.locked_job import LockedJob, note_declared
+from rota.sched.store.common.changes.locked_job import LockedJob, note_declared, warn_if_declared
 from rota.sched.store.common.changes.statements import StoredJob
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits.held import pause_runs, take_back
@@ -42,7 +42,10 @@ def carry_out(store: Store, target: str, change: Change[Any]) -> Steps[Any]:
         return (yield from _cancel(store, job_id, tick_of_run, change))
     row = yield from store.lock_job(job_id, change.sender)
     if isinstance(change, Cancel):
-        return Cancelled(False, 0, 0, 0) if row is None else (yield from end_future(store, job_id, row, change.why))
+        if row is None:
+            return Cancelled(False, 0, 0, 0)
+        warn_if_declared(row, change)
+        return (yield from end_future(store, job_id, row, change.why))
     if row is None:
         return (yield from _change_claimed(store, job_id, change))
     return (yield from LockedJob.of(store, job_id, row).carry_out(change))
@@ -80,6 +83,7 @@ def _cancel(store: Store, job_id: str, tick: str | None, change: Cancel) -> Step
     """
     with suppress(ValueError, TypeError, RecursionError):  # a row that someone has damaged can still be cancelled
         if tick is None and (row := (yield from store.lock_job(job_id, None))):
+            warn_if_declared(row, change)
             yield from note_declared(store, job_id, row, cancelled=True)
     done = yield from store.cancel(job_id, tick, change)
     if done.nothing and tick is None:
