@@ -57,7 +57,7 @@ def events(
     if on + off + follow > 1 or ((queue or handler) and not follow):
         raise UsageError("give only one of --on, --off and --follow; --queue and --handler need --follow")
     try:
-        need_amqp(common.settings(**links).broker, "events")
+        need_amqp(common.settings(**links).with_broker().broker, "events")
     except UsageError as error:
         if on or follow:
             raise
@@ -90,7 +90,6 @@ def events(
 async def _follow(keys: Sequence[str], warning: str, **links: Any) -> None:
     """Prints events until the process is interrupted. First prints the warning, if there is one."""
     settings = common.settings("broker", **links)
-    need_amqp(settings.broker, "events")
     consumer = Consumer(settings.broker, "rota events", namespace=settings.namespace)
     received: asyncio.Queue[Delivery] = asyncio.Queue()
     await consumer.start(10)
