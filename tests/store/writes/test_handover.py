@@ -267,7 +267,7 @@ async def test_people_see_the_progress_of_a_block_and_it_still_commits(worker, p
 
 
 @on_every_store
-async def test_the_notes_of_a_replaced_job_go_when_it_has_ended(worker, place):
+async def test_the_notes_of_a_replaced_job_go_when_it_and_its_replacement_have_ended(worker, place):
     async def kept():
         link = place.store.async_link("test")
         await place.store.keep_house(link, 1e6, lambda _: asyncio.sleep(0, []))
@@ -278,8 +278,11 @@ async def test_the_notes_of_a_replaced_job_go_when_it_has_ended(worker, place):
     house = worker.house
     house.submit(house.job(key="document", on_conflict="replace"))
     (run,) = house.begin(house.join("worker"), *house.claim(house.join()))
-    house.submit(house.job(key="document", on_conflict="replace"))
+    (replacement,) = house.submit(house.job(key="document", on_conflict="replace"))
     assert await kept() == [1, 1]
     house.run(place.store.settle([End(run.key, run.fence, "succeeded")]))
     house.bed.pass_time(60)  # Postgres skips a round that follows another closely
+    assert await kept() == [1, 0]
+    house.cancel(replacement.id)
+    house.bed.pass_time(60)
     assert await kept() == [0, 0]

@@ -64,7 +64,8 @@ def test_an_invalid_queue_is_rejected():
 
 def test_a_missing_setting_is_reported_with_an_example():
     with pytest.raises(UsageError, match=r"ROTA_BROKER.*amqp://"):
-        Settings(store="postgresql://h/d").need("store", "broker")
+        Settings(store="mysql://h/d").need("store", "broker")
+    assert Settings(store="postgresql://h/d").need("store", "broker").broker == "store"
     complete = Settings(store="postgresql://h/d")
     assert complete.need("store") is complete
     with pytest.raises(UsageError, match="set ROTA_APP or give it as an argument"):
