@@ -299,6 +299,6 @@ def _edited(done: Edited) -> Iterator[str]:
     if done.runs:
         yield f"ticks that were already due: {done.runs} run"
     if done.skipped:
-        yield "it skips ticks that are due, or whose period has had its run"
+        yield "it skips ticks whose period has had its run, or that it has missed: `rota backfill` can run the missed ones"
     if done.run:
         yield f"extra run now: {output.run_id(done.job_id, done.run)}"
