@@ -90,7 +90,7 @@ import sys
 from rota.sched.store.sql.store import SqlStore
 print(SqlStore({new_url()!r}).migrate(), "alembic" in sys.modules)
 """
-    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "5 False\n"
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "6 False\n"
 
 
 def test_a_database_that_alembic_does_not_know_is_migrated(new_url):

@@ -17,6 +17,7 @@ from rota.sched.member.settings import Settings
 from rota.sched.member.trends import Trends
 from rota.sched.model.attempts import End, entry
 from rota.sched.model.backfill import Backfill
+from rota.sched.model.edits import Cancel
 from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
 from rota.sched.store.common.backfill import next_batch
@@ -163,9 +164,7 @@ def test_a_schedule_offers_the_backfill_of_its_gaps(place):
     with Client.open(place.url) as client:
         job, scheduler = client.submit(send(), every("1s"), name="often").id, house.join()
         run, *_ = until(lambda: house.claim(scheduler), "a tick")
-        client.cancel(
-            f"{job}@{run.scheduled_for}", by="overlap=cancel_other", reason=ODD
-        )  # a person's cancel leaves no gap
+    house.change(f"{job}@{run.scheduled_for}", Cancel("overlap=cancel_other", ODD))  # a person's cancel leaves no gap
     shown = page(place.url, "/job", "id=often")
     assert re.search(f"1 tick was missed .* cancelled: .*{ODD} Backfill", text(shown))
     (question,) = re.findall(r'href="/do\?(do=backfill[^"]*)"', shown)
