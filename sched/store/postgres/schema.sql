@@ -1421,7 +1421,7 @@ grant execute on function rota.add_signal, rota.signal, rota.start_or_signal to 
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0901');
+insert into rota.migration values ('0902');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant
