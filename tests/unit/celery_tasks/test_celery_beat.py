@@ -61,9 +61,8 @@ def test_the_start_of_a_worker_leaves_the_entries_to_beat(celery):
     with Sandbox(app := adopt(celery)) as box:
         celery.conf.broker_transport_options = {}
         consumer = SimpleNamespace(connection=SimpleNamespace(transport=SimpleNamespace()))
-        started = SimpleNamespace(
-            _celery=celery, _launch=object(), _consumer=consumer, _end_reader=list, feeder=SimpleNamespace()
-        )
+        parts = {"_consumer": consumer, "_pool": SimpleNamespace(), "feeder": SimpleNamespace()}
+        started = SimpleNamespace(_celery=celery, _launch=object(), _end_reader=list, **parts)
         Intake.start(started)
         assert [row["name"] for row in box.client.schedules()] == [f"{app.name}-find-cancels"]
 
@@ -389,7 +388,9 @@ def test_apply_says_that_a_hidden_part_of_the_arguments_has_changed(celery):
         celery.conf.beat_schedule["often"]["options"]["expires"] = 4
         beat.declare(app := App(app.name), celery)
         (change,) = (each for each in box.client.apply(app) if each.name == "often")
-    assert list(_lines(change))[1:] == ["    args: {} (changed in a part that only --json shows)"]
+    _, args, ticks = _lines(change)
+    assert args == "    args: {} (changed in a part that only --json shows)"
+    assert ticks.startswith("    next ticks: ")
 
 
 @pytest.mark.parametrize("entry", ["add every 30 s", "shop.note"])
