@@ -23,7 +23,7 @@ def unchecked(jobs: Sequence[NewJob]) -> list[NewJob]:
     """The jobs and members that may have a secret as plain text.
 
     `handler.call` has encrypted the secrets of a job that has a result type, and the gateway has checked a job with a
-    submitter. The tasks of Celery and Django have no secret arguments.
+    submitter. Hosted tasks have no secret arguments.
     """
     everyone = (each for job in jobs for each in (job.family if job.needs else (job,)))
     by_name = (job for job in everyone if job.returns is None and job.submitter is None)

@@ -118,6 +118,7 @@ REQUESTS = {
     "resume_queue": ({"queue": "shop"}, ()),
     "wait": ({"target": "hourly", "timeout": 0}, ()),
     "apply": ({"app": app}, ()),
+    "next_ticks": ({"target": "hourly", "count": 3}, ()),
     "signal": ({"target": "once", "name": "go"}, ()),
     "backfill": ({"target": "hourly", "start": "2020-01-01", "end": "2020-01-01", "dry_run": True}, ()),
     "cancel": ({"target": "hourly"}, RunKeywords.__annotations__),

@@ -87,7 +87,7 @@ async def test_a_result_is_typed_if_wait_knows_the_handler(sandbox):
 
 def test_a_reference_that_knows_its_handler_is_still_plain_data(sandbox):
     job = run(sandbox, lambda: Charge(5), Charge)
-    assert asdict(job) == {"id": job.id, "duplicate": False, "cancelled": None}
+    assert asdict(job) == {"id": job.id, "duplicate": False, "cancelled": None, "next_ticks": ()}
     assert pickle.loads(pickle.dumps(job)) == job == JobRef(job.id, duplicate=False)
 
 
