@@ -46,7 +46,7 @@ class ReadMethods(Base):
     def next_ticks(self, target: str | JobRef, count: int) -> Plan[list[datetime]]:
         """Returns the next ticks of a stored schedule, with its end, its runs left and its edits.
 
-            client.next_ticks("payroll", 5)
+            client.next_ticks("nightly-refresh", 5)
 
         The ticks are aware datetimes in UTC, without jitter. The list is shorter if the schedule ends first, and empty if it has
         ended. A paused schedule answers as if you resumed it now. If a schedule has missed ticks, those that its `misfire`
