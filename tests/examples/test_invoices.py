@@ -15,6 +15,7 @@ def test_it_bills_customers_on_rota_dev(example):
     outbox = project.folder / "outbox"
     outbox.mkdir()
     project.run("rota", "migrate")
+    project.run("rota", "apply", "invoices.celery:app", "--yes")
     project.start("rota", "dev", "invoices.celery:app")
     assert project.run("python", "-m", "invoices", "acme", "globex").stdout == "4600\n"
     assert (outbox / "globex.txt").read_text() == "Please pay 34.00 euros."
