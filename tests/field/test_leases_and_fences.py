@@ -14,7 +14,7 @@ from rota.sched.store import open_store
 from rota.sched.timing.schedule import Schedule
 
 from tests.conftest import BOUND
-from tests.field.broker import ready
+from tests.field.broker import channel, ready
 from tests.field.conftest import Field
 from tests.field.relay import Relay
 
@@ -269,12 +269,15 @@ def test_lse_13_a_worker_that_cannot_renew_its_lease_returns_its_messages(field)
         field.env = usual
         field.until_working()
         field.until_connected()
-        field.until("the worker to join", lambda: " joined, queues " in field.log_of(cut))  # else it never consumes
+        queue = work_queue("field")
+        with channel(field.env["ROTA_BROKER"]) as opened:  # a worker needs the store before it consumes
+            field.until(
+                "the worker to consume", lambda: opened.queue_declare(queue, passive=True).method.consumer_count
+            )
         relay.hold()
         with Client.open(field.store) as client:
             client.submit_many([mends.call(key=f"new-{n}") for n in range(6)])
         published = "select count(*) from rota.run where state = 'waiting'"
-        queue = work_queue("field")
         field.until(
             "the worker to have the messages",
             lambda: (
