@@ -130,6 +130,7 @@ def test_rota_dev_reports_the_tasks_of_celery(env, tmp_path):
     out, err = tmp_path / "out", tmp_path / "err"
     with out.open("ab") as one, err.open("ab") as two:
         (tmp_path / "beat.py").write_text(CELERY.replace("3600", "1"))
+        assert forks.run([forks.ROTA, "apply", "beat:app", "--yes"], env, cwd=tmp_path).returncode == 0
         dev = forks.start([forks.ROTA, "dev", "beat:app", "--json"], env, one, two, cwd=tmp_path)
         try:
             until(lambda: "succeeded" in out.read_text(), "a task", report=err.read_text)
