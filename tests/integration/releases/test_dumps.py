@@ -86,6 +86,6 @@ def test_the_store_of_a_release_migrates_and_its_jobs_run(restored, broker_url, 
         until(lambda: all(map(ended, results)), "the jobs", report=lambda: read_log(log))
         assert {key: client.wait(key, BOUND) for key in results} == results
 
-        if release not in {"0.1.0", "0.2.0"}:
+        if "0.3.0" <= release <= "0.6.0":  # only these have the policies
             runs = lambda name: {run["scheduled_for"] for run in client.runs(job=name, state="succeeded")}  # noqa: E731
             until(lambda: len(runs("buffer_all")) == TICKS and len(runs("buffer_one")) > 2, "the ticks")
