@@ -8,7 +8,7 @@ handler or tenant ends the job. A new job takes over its next tick, its pause an
 A schedule with an `end` or `max_runs` has the memory of a declared one (`schedule_jobs.py`), so it stays ended.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from rota.sched.base.errors import Conflict, Refused
@@ -34,13 +34,14 @@ lazy from rota.sched.store.common.changes import StoredJob
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Steps
 
+type Add = Callable[[list[NewJob]], Steps[list[JobRef | Refused]]]
 
-def upsert(
-    store: Store, job: NewJob, named: Iterable[str], *, repeated: bool, own_transaction: bool
-) -> Steps[JobRef | NewJob]:
+
+def upsert(store: Store, job: NewJob, named: Iterable[str], add: Add, *, repeated: bool) -> Steps[JobRef | NewJob]:
     """Changes the schedule that has the job's name, and returns a reference to it. Returns the job to store if there is none.
 
     named: the ids of the jobs that have had the name a moment ago.
+    add: stores jobs whose names are free.
     repeated: an earlier try may have stored the job. Another request may have changed it since, and must not be undone.
     """
     if repeated and (yield from store.jobs_between(IdRange(job.id, job.id))):
@@ -55,13 +56,13 @@ def upsert(
             raise name_taken(job)
         if app := owner(row.policy):
             raise Conflict(f"schedule {job.name!r} comes from app {app}: change it in that code, or use another name")
-        ref = yield from _change(store, job_id, row, job, own_transaction=own_transaction)
+        ref = yield from _change(store, job_id, row, job, add)
         yield from _remember(store, job, ref.id)
         yield from write_receipt(store, command, ref.id, ref.duplicate)
         return ref
     if not _can_end(job):
         return job
-    if isinstance(taken := (yield from _begin(store, job, own_transaction=own_transaction)), JobRef):
+    if isinstance(taken := (yield from _begin(store, job, add)), JobRef):
         yield from write_receipt(store, command, taken.id, taken.duplicate)
     return taken
 
@@ -71,7 +72,7 @@ def _can_end(job: NewJob) -> bool:
     return schedule.max_runs is not None or schedule.end is not None
 
 
-def _begin(store: Store, job: NewJob, *, own_transaction: bool) -> Steps[JobRef | NewJob]:
+def _begin(store: Store, job: NewJob, add: Add) -> Steps[JobRef | NewJob]:
     """Stores a schedule whose name has no job, unless it has ended. Returns the job if another submit was faster."""
     name, schedule = str(job.name), schedule_of(job)
     memory = yield from after_end(store, job, memories((yield from store.declarations([name])).get(name)), SUBMITTED)
@@ -83,17 +84,12 @@ def _begin(store: Store, job: NewJob, *, own_transaction: bool) -> Steps[JobRef 
         used_up = schedule.max_runs is not None and memory.runs >= schedule.max_runs
         remedy = f"raise max_runs above its {memory.runs} runs" if used_up else "give a later end"
         raise Conflict(f"schedule {name!r} has ended, so this change would never run: {remedy}, or use another name")
-    if (yield from _add(store, job, own_transaction=own_transaction)) != JobRef(job.id, duplicate=False):
+    if (yield from add([job])) != [JobRef(job.id, duplicate=False)]:
         return job
     if memory.runs:
         yield from continue_at(store, job, job.id, memory.runs, None)
     yield from _remember(store, job, job.id)
     return JobRef(job.id, duplicate=False)
-
-
-def _add(store: Store, job: NewJob, *, own_transaction: bool) -> Steps[JobRef | Refused]:
-    (ref,) = yield from store.submit([job._replace(on_conflict="refuse")], own_transaction=own_transaction).steps()
-    return ref
 
 
 def _remember(store: Store, job: NewJob, job_id: str) -> Steps[None]:
@@ -106,7 +102,7 @@ def _remember(store: Store, job: NewJob, job_id: str) -> Steps[None]:
             yield from store.write_declarations({name: memories_text({**known, SUBMITTED: memory})})
 
 
-def _change(store: Store, job_id: str, row: StoredJob, job: NewJob, *, own_transaction: bool) -> Steps[JobRef]:
+def _change(store: Store, job_id: str, row: StoredJob, job: NewJob, add: Add) -> Steps[JobRef]:
     job, by = with_stored_ticks(job, row._asdict()), job.submitter or "a submit"
     if difference(row._asdict(), job) is None:
         return JobRef(job_id, duplicate=True)
@@ -116,7 +112,8 @@ def _change(store: Store, job_id: str, row: StoredJob, job: NewJob, *, own_trans
         return JobRef(job_id, duplicate=False, next_ticks=edited.next_ticks)
     before = yield from retimed(store, job_id, row, job, by)
     yield from end_locked(store, job_id, before.row, Cancel(*replacing(job.id)))
-    if isinstance(ref := (yield from _add(store, job, own_transaction=own_transaction)), Refused):
+    (ref,) = yield from add([job])
+    if isinstance(ref, Refused):
         raise ref
     row = yield from continue_at(store, job, job.id, before.place.runs, before)
     if before.row.paused_by is not None:

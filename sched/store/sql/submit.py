@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from datetime import datetime
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
@@ -69,7 +70,8 @@ def _take_key(store: Base, job: NewJob, *, repeated: bool, borrowed: bool) -> St
             find = _named([job])  # a caller's snapshot may be old, but only it has the caller's own jobs
             seen = [(yield from find.steps()), (apart(store, find) if borrowed else None) or {}]
             named = [job_id for each in seen for job_id, *_ in each.values()]
-            taken = yield from upsert(latest, job, named, repeated=repeated, own_transaction=not borrowed)
+            add = partial(_submit, store, repeated=False, borrowed=borrowed)
+            taken = yield from upsert(latest, job, named, add, repeated=repeated)
         else:
             taken = yield from take_over(latest, job, repeated=repeated)
         if isinstance(taken, JobRef):

@@ -48,9 +48,9 @@ class Shop:
     client: Client
     url: str
 
-    def submit(self, data, *words):
+    def submit(self, data, *words, file="-"):
         env = {"ROTA_STORE": self.url, "ROTA_DEBUG": ""}
-        return CliRunner().invoke(command_line, ["submit", "--file", "-", *words], input=data, env=env)
+        return CliRunner().invoke(command_line, ["submit", "--file", file, *words], input=data, env=env)
 
     def jobs(self):
         return sorted(self.client.jobs(), key=lambda job: json.dumps(job["args"], sort_keys=True))
@@ -235,7 +235,8 @@ def test_memory_does_not_grow_with_the_file(shop, monkeypatch, tmp_path):
         (tmp_path / "jobs.csv").write_text("invoice_id,customer\n" + "".join(f"{n},{rows:0400}\n" for n in range(rows)))
         tracemalloc.start()
         try:
-            assert shop.submit("", "bill", "--file", str(tmp_path / "jobs.csv")).exit_code == 0
+            done = shop.submit("", "bill", file=str(tmp_path / "jobs.csv"))
+            assert done.exit_code == 0, done.output
             return tracemalloc.get_traced_memory()[1]
         finally:
             tracemalloc.stop()

@@ -31,11 +31,11 @@ ON_FIRST_USE = {
     for package, names in {
         "client": "lists members show trends wait",
         "handlers": "signature",
-        "model": "backfill dead edits filters limits names planning",
+        "model": "backfill dead edits filters limits planning",
         "store": "status values views",
         "store.common": "changes find_job limits needs on_conflict overdue redrive",
         "store.postgres": "causes filters reading upkeep",
-        "store.postgres.jobs": "admission begin_and_end changes claim fire_schedules handlers limits needs pacing",
+        "store.postgres.jobs": "admission begin_and_end changes claim fire_schedules limits needs pacing",
         "timing": "backlog edit plan",
     }.items()
     for name in names.split()

@@ -161,13 +161,17 @@ def test_each_tick_of_a_skipped_series_is_known(box, when, edited):
     for day in range(1, 5):
         tick = f"nightly@2030-01-0{day}T02:00:00Z"
         reason, *backfill = client.explain(tick)
-        assert [each.remedy[:22] for each in backfill] == ([] if edited else ["rota backfill nightly "])
+        assert [each.remedy[:22] for each in backfill] == ["rota backfill nightly "]
         assert (reason.code, f"run of 2030-01-0{day} 02:00" in reason.text) == ("skipped", True)
         assert reason.remedy == ("" if edited else "rota update nightly --misfire run_all")
         with pytest.raises(RunFailed, match="its outcome is skipped"):
             client.wait(tick, timeout=0)
     with pytest.raises(NotFound, match="has no run at"):
         client.explain("nightly@2030-01-02T03:00:00Z")
+    client.backfill("nightly", "2030-01-01T02:00:00Z", "2030-01-04T02:00:00Z")
+    box.run_due()
+    for day in range(1, 5):
+        client.wait(f"nightly@2030-01-0{day}T02:00:00Z", timeout=0)
 
 
 def test_a_used_key_is_named_only_if_nothing_else_keeps_the_job_from_running(box):

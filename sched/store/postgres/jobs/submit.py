@@ -295,8 +295,12 @@ def _take_over(store: Base, job: NewJob, *, repeated: bool, always_wake: bool) -
         return (yield from take_over(store, job, repeated=repeated))
     if always_wake:
         yield from add_queues_apart(store, [job.queue])
-    named = yield from store.jobs_named(job.name)
-    taken = yield from upsert(store, job, named, repeated=repeated, own_transaction=not always_wake)
+
+    def add(jobs: list[NewJob]) -> Steps[list[JobRef | Refused]]:
+        plain = [each._replace(on_conflict="refuse") for each in jobs]
+        return store.submit(plain, own_transaction=not always_wake).steps()
+
+    taken = yield from upsert(store, job, (yield from store.jobs_named(job.name)), add, repeated=repeated)
     if always_wake and isinstance(taken, JobRef):
         yield from wake_at_commit(taken.id)
     return taken
