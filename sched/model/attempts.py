@@ -263,6 +263,11 @@ def has_failed_after_commit(errors: object) -> bool:
     return isinstance(errors, list) and any(isinstance(each, dict) and AFTER_COMMIT in each for each in errors)
 
 
+def has_stopped(errors: object) -> bool:
+    """Whether a run's latest attempt has ended because it did not meet a stored call."""
+    return isinstance(errors, list) and any(isinstance(each, dict) and "stopped" in each for each in errors[-1:])
+
+
 def has_acted_outside(errors: object) -> bool:
     """Whether the attempt of the last of a run's decoded `errors` has had an effect outside its steps."""
     return isinstance(errors, list) and any(isinstance(each, dict) and ACTED_OUTSIDE in each for each in errors[-1:])

@@ -8,11 +8,10 @@ earlier release reads the row as one. It is one of these:
 
 - A *call* of a step that has no result (`call_name`). It has the step's checkpoint, and its latest error. Once the
   handler has acted on that error, or on the call's cancellation, the row has ended, and is the outcome of the call.
-- A note that a step has begun in an `except` or `finally` block. It has the name of call 0 (`workers/steps/journal.py`).
-  The note ANSWER says the same of a submit or signal.
 - The timers of asyncio that have rung after one outcome (`timer_name`).
-- A note with the deadline of such a timer, an answer of `ctx.patched`, or the calls that a resume may leave out. It is named
-  like a timer, but has not ended.
+- A note with the deadline of such a timer, or an answer of `ctx.patched`. It is named like a timer, but has not ended.
+- The notes CHECKPOINTED and BY_NAME, which say what a resume may leave out.
+- A note of 0.6 or 0.7 that a step has begun in an `except` block. It has the name of call 0, and only a redrive reads it.
 
 While a run waits it is *asleep*: its state is `retrying`, it has no message, and both `retry_at` and `claimed_at` are
 its future wake-up time. The schedulers' search for lost runs reads only runs that were claimed in the past, so it skips
@@ -20,6 +19,7 @@ sleeping runs.
 """
 
 import hashlib
+import json
 from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from operator import attrgetter
@@ -31,7 +31,6 @@ from rota.sched.base.errors import Conflict, NotFound, Refused, UsageError
 from rota.sched.base.ids import new_job_id
 from rota.sched.base.json_schema import check_json
 from rota.sched.base.storable import for_jsonb
-from rota.sched.base.stored_words import OUTSIDE
 
 MOST_STEPS, MOST_SIGNALS, MOST_AWAITED = 10_000, 10_000, 100
 """The most steps of a run, the most signals of a job, and the most signals that one wait names."""
@@ -103,6 +102,12 @@ class Step(NamedTuple):
         return self.step_name.startswith(" 0 ")
 
     @property
+    def is_call(self) -> bool:
+        """Whether a resume has to meet it. An open wait without `signals` is dormant: the run has gone to sleep without it."""
+        is_dormant = self.until and self.signals is None and not (self.call_of or self.ended_at)
+        return not (self.is_timer or self.is_note or is_dormant)
+
+    @property
     def seen_at(self) -> int:
         """Its turn, or its number if it has none."""
         return self.number if self.turn is None else self.turn
@@ -113,8 +118,15 @@ def call_name(name: str, occurrence: int) -> str:
     return f" {occurrence} {hashlib.sha256(name.encode()).hexdigest()[:32]}"
 
 
-ANSWER = call_name(OUTSIDE, 0)
-"""The row of a run whose handler has submitted or signalled for an error outside the steps, and has not gone on since."""
+CHECKPOINTED = " checkpointed"
+"""The note of the calls before the handler's checkpoint: those with numbers `up_to` one. A resume may leave them out."""
+BY_NAME = " by name"
+"""The note of a stopped run that is still wanted. A resume may leave out the calls `up_to` a number, unless it has `met` them since."""
+
+
+def leaving_out(name: str, up_to: int, **fields: object) -> Step:
+    """The row CHECKPOINTED or BY_NAME. It has no number, so no redrive deletes it."""
+    return Step(name, 0, "", None, json.dumps({"up_to": up_to, **fields}), after_turn=0)
 
 
 def marks(*, timers: bool) -> dict[str, bool]:

@@ -151,12 +151,10 @@ class Attempt:
     in_doubt: the answer to the commit of a checkpoint or step was lost. Only the next attempt can know where to continue.
     unknown_after: a worker whose handler does not accept the run's arguments leaves the run to newer workers. After
         this many seconds of that, the run is dead.
-    had_block: the handler has opened a transaction block outside its steps.
     had_failed_step: the function of a step has raised an error, so it may have left work behind.
     work: its unfinished calls in executors, and its tasks (`runtime/left_work.py`).
     waits_since: when its end has begun to wait for those tasks. 0 if it has not.
     acted: the handler has submitted a job or committed a transaction outside its steps. A resume would repeat that.
-    plain_effects: how often the handler has changed the store outside its steps, while it was handling no error.
     acted_outside: the handler has steps, and has had an effect outside them that a redrive may repeat or contradict.
     halt: set once the attempt has to end, for a sleep, a step's retry, a hand-over, or because Rota has refused a step.
     steps: the attempt's `Steps`, from the first step or wait until the handler has ended.
@@ -201,13 +199,11 @@ class Attempt:
     closed: str | None = None
     joins_block: Callable[[ExitStack], None] | None = None
     log: LogBuffer | ReadLog | None = None
-    had_block: bool = False
     had_failed_step: bool = False
     work: dict[Any, Any] = field(default_factory=dict)
     waits_since: float = 0.0
     acted: bool = False
     acted_outside: bool = False
-    plain_effects: int = 0
     halt: Halt | None = None
     steps: Any = None
     stream: Any = None

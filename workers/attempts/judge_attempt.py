@@ -177,9 +177,9 @@ def _from_step(name: str) -> str:
     return f"redrive the run with --from-step={word(name)}, unless its handler has undone earlier steps"
 
 
-def off_path(step: str, why: str, **details: object) -> NoRetry:
+def off_path(step: str, why: str, kind: type[Exception] = NoRetry, **details: object) -> Exception:
     """The error for a resume that has left its stored path at a step. A person has to decide, so `explain` offers no redrive."""
-    vars(error := NoRetry(why))[DETAILS] = {"then": step, **details}
+    vars(error := kind(why))[DETAILS] = {"then": step, **details}
     return error
 
 

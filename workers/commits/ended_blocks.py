@@ -73,11 +73,7 @@ def conclude(attempt: Attempt, value: Any, error: BaseException | None, *, await
         yield from roll_back(attempt, error, awaited=awaited)
     elif attempt.steps and not attempt.block and (request := attempt.steps.last_request()):  # else the block makes it
         yield from attempt.steps.pools.request(attempt, request, awaited=awaited)
-    try:
-        yield from _commit(attempt, value, error, awaited=awaited)
-    finally:
-        if attempt.steps and attempt.steps.stop_note and not isinstance(error, GeneratorExit):
-            yield from attempt.steps.keep_stop_note(awaited=awaited)
+    yield from _commit(attempt, value, error, awaited=awaited)
 
 
 def _commit(attempt: Attempt, value: Any, error: BaseException | None, *, awaited: bool) -> Work[None]:

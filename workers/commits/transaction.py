@@ -176,11 +176,8 @@ class HandlerTransaction(Joined):
     def _open(self) -> Work[Any]:
         """Begins the transaction, and returns the connection for the handler."""
         attempt = self._attempt
-        if attempt.step is None:
-            attempt.had_block = True
-            if attempt.steps:
-                attempt.steps.before_effect(opens_block=True)
         if self._checkpoint is not None and attempt.steps and attempt.step is None and not attempt.block:
+            yield from attempt.steps.before_checkpoint(awaited=self.is_async)
             attempt.steps.note_effect(stores=True, by="portion")
         with TURN:
             refuse_if_over(attempt, self.pools)

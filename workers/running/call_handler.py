@@ -31,6 +31,7 @@ from rota.workers.running import clean_up
 from rota.workers.runtime import forks, lazy_results, sentry_scopes
 from rota.workers.runtime.run_queue import QUEUE, Routing, RunQueue
 from rota.workers.runtime.run_threads import RunThread
+from rota.workers.steps.step_state import END
 lazy from rota.workers.attempts.attempt import Attempt
 
 type Wait = Callable[[Attempt, Coroutine[Any, Any, Any]], Any]
@@ -178,14 +179,14 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
         if lazy_results.awaitable(value):
             return _WAIT.get()(attempt, _continue_in_loop(attempt, value))
         lazy_results.refuse(attempt.handler.name, value)
-    if attempt.steps or attempt.policy.outcomes:
+    if attempt.steps or attempt.run.has_steps:
         _check_return(attempt)
     return value
 
 
 def _check_return(attempt: Attempt) -> None:
     """Refuses the return of a handler that has missed a stored call, or has forgotten to await one."""
-    cast("Any", CURRENT.get())._check_path()  # noqa: SLF001 - it is no part of `Context`
+    cast("Any", CURRENT.get())._check_path(END)  # noqa: SLF001 - it is no part of `Context`
     for name, coroutine in attempt.steps.to_await if attempt.steps else ():
         if getcoroutinestate(coroutine) == CORO_CREATED:
             raise NoRetry(

@@ -299,7 +299,6 @@ class RunContext:
         self._add(more) if self._attempt.block else default.on_commit(self, partial(self._add, more))
 
     def _add(self, more: Pending) -> None:
-        self._join_steps()
         with TURN:
             self._check_in_time()
             self._note_successors(more.jobs)
@@ -315,7 +314,6 @@ class RunContext:
     def transaction(self, *, raw: bool = False, checkpoint: Any = ...) -> Any:
         check_flags(raw=raw)
         self._read_notes()
-        self._join_steps()
         return HandlerTransaction(self._attempt, self._pools, checkpoint, raw=raw)
 
     def result(self, value: Any) -> None:
@@ -430,19 +428,18 @@ class RunContext:
         """
         if self._attempt.halt:
             self._check_in_time()
-        self._join_steps()
         if not self._is_of_block(connection):
             self._check_path()
             self._whole.acted |= self._attempt.step is None
 
-    def _check_path(self) -> None:
+    def _check_path(self, what: str = OUTSIDE) -> None:
         """Comes before an effect that no step can follow, so a resume has to be at the end of its stored path."""
         self._read_notes()
-        if self._own_steps and self._attempt.step is None:
-            self._own_steps.before_effect()
+        if self._own_steps and self._attempt.step is None and not call_handler.IN_HOOK.get():
+            self._own_steps.before_effect(what)
 
     def _read_notes(self) -> None:
-        if self._own_steps is None and self._whole.policy.outcomes and not self._whole.over:
+        if self._own_steps is None and self._whole.run.has_steps and not self._whole.over:
             self._steps.read_now()
 
     def _note_effect(self, connection: object) -> None:
@@ -454,9 +451,7 @@ class RunContext:
             self._check_late_effect()
         if attempt.over or attempt.halt:
             return
-        attempt.plain_effects += handled_error() is None
         self._read_notes()
-        self._join_steps(may_go_on=True)
         if self._own_steps:
             locks_all = connection is not None and self._pools.store.dialect == "sqlite"
             joins = self._is_of_block(connection)
@@ -481,20 +476,6 @@ class RunContext:
         if connection is None or not (block := self._attempt.block):
             return False
         return connection is block or driver_of(connection) is driver_of(block.connection)
-
-    def _join_steps(self, *, may_go_on: bool = False) -> None:
-        """Comes before each effect outside the steps. In an `except` block, a resume checks it.
-
-        may_go_on: steps can follow the effect. Above the first of them, no attempt has noted its error.
-        """
-        attempt = self._attempt
-        if attempt.step is None and attempt.run.has_steps and not (attempt.over or attempt.halt or attempt.completed):
-            error = None if call_handler.IN_HOOK.get() else handled_error()
-            if error is not None:
-                self._steps.read_now()
-                if not may_go_on or self._steps.journal.reached.keys() - {OUTSIDE}:
-                    self._steps.refuse_new_error(OUTSIDE, error)
-                self._steps.journal.reach(OUTSIDE, error)
 
     def _fenced[T](self, txn: Transaction[T]) -> Transaction[T]:
         """Makes a request raise Superseded if the attempt no longer owns its run. Requests after the run's success are allowed."""
@@ -571,6 +552,8 @@ class RunContext:
             block.replace_checkpoint(text)
         else:
             refuse_checkpoint_if_pending(attempt)
+            if attempt.step is None and (self._own_steps or attempt.run.has_steps):
+                yield from self._steps.before_checkpoint(awaited=awaited)
             if stream := attempt.stream:
                 stream.mark_checkpoint(attempt.step, text)
                 yield from stream.wait(awaited=awaited)

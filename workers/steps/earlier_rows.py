@@ -1,21 +1,12 @@
-"""Reads the timers in stored rows, and says what the rows of versions 0.5 and 0.6 demand of a resume.
-
-0.6 has stored a timer with its length, but without a key. 0.5 has stored no errors, cancels or timers at all. Where such a
-row leaves a doubt, the handler has to come back to the call with which it went on, before anything new begins.
-"""
+"""Reads the rows that only earlier versions have written. 0.6 has stored a timer with its length, but without a key."""
 
 import json
 import math
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Mapping
+from typing import Any
 
 lazy from rota.sched.model.steps import Step
 lazy from rota.workers.runtime.run_queue import Timer
-
-_AFTER_TIMER = "under Rota 0.6, the handler has gone on to {} after a timeout or a race, but this resume does not"
-_GAVE_UP = "under Rota 0.6, the handler has stopped waiting for a thread, which this version cannot replay"
-_AFTER_GAP = (
-    "a step before {} has failed or was cancelled under Rota 0.5, which did not store that, and would now run again"
-)
 
 
 def keys_of(row: Step) -> list[str]:
@@ -36,17 +27,6 @@ def timer_of(row: Step, timers: Iterable[Timer]) -> Timer | None:
     return next(alike, None)
 
 
-def owed(rows: Sequence[Step], others: Sequence[Step]) -> Iterator[tuple[str, str, int]]:
-    """The name, the text and the turn of each `Missed`. `others` are the rows that are no results or waits."""
-    for timer in (row for row in others if row.is_timer and row.ended_at):
-        fields = json.loads(str(timer.result))
-        if isinstance(fields, list) and fields[1] in {"race of threads", "timeout of a thread"}:
-            yield timer.step_name, _GAVE_UP, timer.seen_at  # no call has this name, so only a redrive gets past it
-        elif not isinstance(fields, dict) or fields.get("deadline") or fields.get("running"):
-            later = (row for row in rows if not row.is_timer and row.number > timer.number and not row.is_cancelled)
-            if then := min(later, key=lambda row: row.number, default=None):
-                yield then.name, _AFTER_TIMER, timer.seen_at
-    if old := [row for row in rows if row.after_turn is None and row.step_name[0] != " "]:
-        numbers = {0, *(row.number for row in rows)}  # a step without a result has left a gap
-        gap = min((row.number for row in old if row.number - 1 not in numbers), default=math.inf)
-        yield from ((row.name, _AFTER_GAP, 0) for row in sorted(old, key=lambda row: row.number) if row.number >= gap)
+def left_out(note: Mapping[str, Any]) -> list[str]:
+    """The rows past which a resume of 0.7.0 has gone. Those of a note with `redrives` have stopped the run instead."""
+    return [] if "redrives" in note else list(note.get("excused", ()))

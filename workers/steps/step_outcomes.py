@@ -8,7 +8,6 @@ from contextlib import suppress
 from typing import Any, NoReturn
 
 from rota.sched.base.errors import RotaError
-from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.exceptions import NoRetry, RetryAfter, Suspend, UnknownArgument
 from rota.sched.model.policy import Retry
 from rota.sched.model.steps import SHOWN_BYTES, Step
@@ -16,15 +15,13 @@ from rota.sched.store.common.steps import stored_steps
 from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import describe, verdict_in
 from rota.workers.steps import log
-from rota.workers.steps.journal import Missed
 from rota.workers.steps.step_failures import Failure, is_passing
-from rota.workers.steps.stored_errors import Packer, is_stand_in, rebuilt
+from rota.workers.steps.stored_errors import Packer, rebuilt
 lazy from rota.sched.store.transaction import Transaction, Work
 lazy from rota.workers.steps.call import Call
 lazy from rota.workers.steps.step_state import StepState
 
 _END = "the end of the handler"
-_STAND_IN = "has gone on to {} after an error whose class cannot be imported"
 
 
 class Outcomes:
@@ -171,16 +168,7 @@ class Outcomes:
         except Exception as cause:
             why = f"the stored error of step {call.name!r} cannot be raised again, because its class cannot be built"
             raise NoRetry(f"{why}: {remedy}. It was {row.error}") from cause
-        call.failure, journal = _stored_failure(error, row), self._steps.journal
-        if is_stand_in(error) and (then := str(call.failure.step.then)) not in {
-            _END,
-            OUTSIDE,
-            *journal.reached,
-            *journal.excused,
-        }:
-            journal.owed[then] = Missed(
-                then, _STAND_IN, row.seen_at
-            )  # an `except` for the real class misses this error
+        call.failure = _stored_failure(error, row)
         raise error
 
 

@@ -15,7 +15,7 @@ from typing import Any
 
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.attempts import entry
-from rota.sched.model.steps import Step
+from rota.sched.model.steps import BY_NAME, Step, leaving_out
 from rota.workers.attempts.attempt import Halt
 from rota.workers.attempts.judge_attempt import sleep
 lazy from rota.sched.store.transaction import Work
@@ -82,7 +82,15 @@ class Parking:
 
     def is_ready(self, timers: Sequence[Timer] = ()) -> bool:
         """Whether the store has all that a resume needs."""
+        self._note_met()
         return not (self._outcomes or self._backoffs(timers) or any(each.key not in self._timers for each in timers))
+
+    def _note_met(self) -> None:
+        """Lets a run that goes on by name owe those of its calls again that the new code still has."""
+        journal = self._steps.journal
+        if journal.by_name and not journal.reached.keys() <= journal.met:
+            journal.met |= journal.reached.keys()
+            self._outcomes.notes.append(leaving_out(BY_NAME, journal.by_name, met=sorted(journal.met)))
 
     def prepare(self, call: Call, timers: Sequence[Timer] = ()) -> Work[None]:
         """Stores the pending outcomes, and the deadlines of timers and backoffs."""

@@ -14,17 +14,17 @@ from typing import Any
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.stored_words import OUTSIDE
-from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.handlers.exceptions import Cancel, NoRetry
 from rota.sched.model.steps import MOST_STEPS, RUN_LIMIT, Step, call_name, timer_name
 from rota.sched.store.common.steps import keep_calls, stored_steps
 from rota.sched.store.transaction import Transaction, Work, run_awaited
 from rota.workers.attempts.attempt import Attempt, FailedStep, Halt
-from rota.workers.attempts.judge_attempt import judge, off_path
+from rota.workers.attempts.judge_attempt import judge, off_path, summary_of
 from rota.workers.commits.step_commits import StepCommits
 from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
 from rota.workers.runtime.outlasting import outlasting
 from rota.workers.steps.journal import Journal, Missed
-from rota.workers.steps.step_failures import Failures
+from rota.workers.steps.step_failures import Failures, is_passing
 lazy from rota.sched.member.heartbeat import Trust
 lazy from rota.sched.model.attempts import End
 lazy from rota.workers.commits.connection_pools import Pools
@@ -32,6 +32,9 @@ lazy from rota.workers.steps.call import Call
 
 IN_STEP: ContextVar[Any] = ContextVar("step", default=None)
 """The `StepAttempt` whose function is running in this thread or task."""
+END = "its end"
+"""The name of the call that stands for the return of the handler."""
+_PATIENT_ATTEMPTS = 3
 _SURE_SECONDS = 1.0
 """An isolated handler does not see the lease. For this long after its begin or its latest step, it trusts that it has the run."""
 
@@ -51,8 +54,8 @@ class StepState:
     """The `TaskOrder` of an async handler."""
     after_hand_over: str | None = None
     """The first step or wait that has begun after the job has replaced itself."""
-    stop_note: Step | None = None
-    """Set if the resume has missed a call. The note lets a redrive go on by name."""
+    missed: Missed | None = None
+    """Set if the resume has halted because of a stored call."""
 
     def __init__(self, attempt: Attempt, pools: Pools, deadline: float, thread: int) -> None:
         if attempt.handler.hosted:
@@ -92,7 +95,7 @@ class StepState:
                     self.checkpoints[row.call_of] = row.checkpoint
                 if row.call_id and row.is_cancelled:
                     self.cancelled_calls[row.call_id] = row.name
-            self.journal, self.is_read = Journal(rows, self.attempt.run.redrives), True
+            self.journal, self.is_read = Journal(rows, has_checkpoint=self.attempt.run.checkpoint is not None), True
 
     # Halts.
 
@@ -112,18 +115,28 @@ class StepState:
             if self.tasks:
                 self.tasks.notice_halt()
 
-    def stop(self, missed: Missed, *, sure: bool = True) -> BaseException:
-        """Halts a resume that has left its stored path. It is retried unless that is `sure`: its work may only have been slow."""
-        if self.attempt.halt is None:
-            excused = [*self.journal.ahead, *self.journal.owed, missed.name]
-            self.stop_note = self.note(0, excused=excused, redrives=self.attempt.run.redrives)
-        self.attempt.acted_outside |= missed.name == OUTSIDE
-        slow = "work outside the steps is still pending, but it seems that "
-        return self.refuse(off_path(missed.name, missed.reason) if sure else Refused(slow + missed.reason))
+    def stop(self, missed: Missed, call: Call | None = None, *, may_work: bool = False) -> BaseException:
+        """Halts a resume that has left its stored path, and that would begin `call`. It is retried if the cause may pass.
 
-    def keep_stop_note(self, *, awaited: bool) -> Work[None]:
-        assert self.stop_note is not None
-        yield from self.pools.request(self.attempt, self.keeping([self.stop_note]), awaited=awaited)
+        may_work: work outside the steps is still pending. It may only be slow, so it gets more time in the next attempts.
+        """
+        attempt, error = self.attempt, call and call.handled
+        self.missed = self.missed or (None if attempt.halt else missed)
+        cause = missed.cause(call and (call.name if call.name in {OUTSIDE, END} else f"step {call.name!r}"))
+        if isinstance(error, Exception) and not (self.failures.is_of_step(error) or isinstance(error, Cancel)):
+            if is_passing(error):
+                return self.refuse(error)
+            cause, may_pass = f"{cause}, after the error {summary_of(error)}", True
+        elif may_pass := may_work and not (attempt.is_last or attempt.run.attempt >= _PATIENT_ATTEMPTS):
+            cause += ", or its work outside the steps is slow"
+        refusal = off_path(missed.name, f"{cause}. {missed.remedy}", Refused if may_pass else NoRetry, stopped=True)
+        refusal.__cause__ = error
+        return self.refuse(refusal)
+
+    @property
+    def patience(self) -> int:
+        """The factor by which a resume waits longer than usual for work outside the steps."""
+        return int(3 ** (min(self.attempt.run.attempt, _PATIENT_ATTEMPTS) - 1))
 
     def refuse_if_late(self) -> None:
         attempt = self.attempt
@@ -136,11 +149,8 @@ class StepState:
     # Numbers and rows.
 
     def give_turn(self, call: Call, *, room: int = 0) -> None:
-        """Gives a call its place in the order of outcomes. One that a deploy has added shares the turn of the outcome before."""
-        if len(self.calls) == 1 and self.journal.replays:
-            call.turn = self.journal.seen
-        else:
-            call.turn = self.turn = self.turn + room + 1
+        """Gives a call its place in the order of outcomes."""
+        call.turn = self.turn = self.turn + room + 1
         call.has_turn = True
 
     def new_number(self, call: Call) -> int:

@@ -48,8 +48,7 @@ def wait_for(  # noqa: PLR0913, PLR0917 - as `ctx.wait_for`
         raise steps.refuse(error) from None
     outcome = partial(_wait, steps, ... if timeout is None else timeout, "timeout")
     own = " or ".join(sorted(names)) if name is None else name
-    rename = partial(_former_name, steps) if name is None else None
-    step = yield from steps.visit(Call(own, handled, awaited, names), outcome, rename)
+    step = yield from steps.visit(Call(own, handled, awaited, names), outcome)
     if step.signal_name is not None:
         if not several and step.signal_name != signal:
             why = f"wait {step.step_name!r} has got signal {step.signal_name!r}, but now waits only for {signal!r}"
@@ -93,21 +92,3 @@ def length_of(length: Any, what: str) -> float:
 def deadline(wait: Step) -> float:
     """When a wait that stays in the worker has timed out at the latest, on the monotonic clock."""
     return time.monotonic() + seconds_between(wait.begun_at, str(wait.until))
-
-
-def _former_name(steps: Steps, call: Call) -> str:
-    """The name of a wait that is named after its signals, from before a deploy has added or removed some of them."""
-    now = set(call.signals or ())
-    waits = (row for row in steps.journal.rows.values() if row.until and row.step_name[0] != " ")
-    for step in sorted(waits, key=lambda step: step.number):
-        before = set(step.step_name.split(" or "))
-        if step.step_name in steps.journal.reached or not before & now or step.signals == []:
-            continue
-        if before < now or now < before:
-            return step.step_name
-        if step.ended_at:
-            raise NoRetry(
-                f"the run has ended the wait {step.step_name!r}, and Rota cannot tell whether the wait {call.name!r} is the "
-                f"same: if it is, pass name={step.step_name!r}, and otherwise pass a new name"
-            )
-    return call.name

@@ -1,30 +1,24 @@
 """Takes each call of a step, a wait or children through its life (`Steps.visit`)."""
 
 import asyncio
-import json
-import math
 import sys
 import time
 from collections.abc import Callable
-from threading import get_ident
 from typing import Any, Literal
 
 from rota.sched.base.errors import Refused, RotaError
 from rota.sched.base.imported import imported
-from rota.sched.base.shell import word
 from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Suspend
-from rota.sched.model.steps import ANSWER, Step, call_name, check_name
+from rota.sched.model.steps import CHECKPOINTED, check_name, leaving_out
 from rota.sched.store.transaction import Transaction, Work, run_awaited, run_now, transaction
 from rota.workers.attempts.attempt import Attempt, FailedStep, Halt
-from rota.workers.attempts.judge_attempt import describe, judge, summary_of, verdict_in
+from rota.workers.attempts.judge_attempt import describe, judge, verdict_in
 from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.runtime.forks import running_loop
-from rota.workers.runtime.left_work import pool_works
 from rota.workers.runtime.run_queue import QUEUE
 from rota.workers.steps import log, stop_children
 from rota.workers.steps.call import Call
-from rota.workers.steps.journal import Block
 from rota.workers.steps.step_failures import Failure, handled_error, is_passing
 from rota.workers.steps.step_outcomes import Outcomes
 from rota.workers.steps.step_parking import ACTED, Parking
@@ -58,18 +52,14 @@ class Steps(StepState):
         self.to_await: list[tuple[object, Any]] = []
         self.errors: list[BaseException] = []
         self._used: set[str] = set()
-        self._blocks: dict[int, tuple[str, BaseException]] = {}
-        """The first call of each `except` or `finally` block, with its error, by that error's id."""
         self._is_further = False
         """Whether this attempt has made a call that had no outcome."""
 
-    def visit[T](
-        self, call: Call, result: Callable[[Call], Work[T]], rename: Callable[[Call], str] | None = None
-    ) -> Work[T]:
-        """Returns the `result` of a call, or raises its error. `rename` finds the former name of a wait."""
+    def visit[T](self, call: Call, result: Callable[[Call], Work[T]]) -> Work[T]:
+        """Returns the `result` of a call, or raises its error."""
         try:
             self._enter(call)
-            yield from self._find(call, rename)
+            yield from self._find(call)
             self._note_block(call)
             if (outcome := call.outcome) is None:
                 return (yield from call.order.perform(call, self._begin(call, result)))
@@ -119,17 +109,14 @@ class Steps(StepState):
             return f"{why}: remove it, and use rota.contrib.django.atomic() inside the step's function"
         return ACTED if attempt.acted else None
 
-    def _find(self, call: Call, rename: Callable[[Call], str] | None) -> Work[None]:
+    def _find(self, call: Call) -> Work[None]:
         """Reserves the name of a call, and finds its stored rows."""
         if not self.is_read:
             yield from self.read(call)
         journal = self.journal
-        may_need_error = call.has_effect and (call.name in journal.owed or call.name not in journal.rows)
-        if call.task and call.handled is None and may_need_error:
+        if call.task and call.handled is None and call.has_effect and call.name not in journal.rows:
             yield asyncio.sleep(0)  # after a future's error, Python hides the errors of outer blocks until a pause
             call.handled = handled_error()
-        if rename and call.name not in journal.rows:
-            call.name = rename(call)
         while call.name in self._used and call.task and self.tasks and self.tasks.is_cancelled(call.name):
             yield asyncio.sleep(0)
         with TURN:
@@ -137,10 +124,7 @@ class Steps(StepState):
                 remedy = "make each name unique, for example with the id of its item"
                 raise NoRetry(f"step {call.name!r} cannot begin, because the run has already used that name: {remedy}")
             self._used.add(call.name)
-            call.occurrence, call.after_turn = journal.reach(call.name, call.handled), journal.seen
-        call.stored = journal.rows.get(call.name)
-        if call.name in journal.with_calls:
-            call.row = journal.rows.get(call_name(call.name, call.occurrence))
+            (call.occurrence, call.stored, call.row), call.after_turn = journal.meet(call.name), journal.seen
         if call.stored and (call.signals is None) != (call.stored.until is None):
             kind = "a wait or a call" if call.signals is None else "the result of a function"
             raise NoRetry(f"step {call.name!r} is stored as {kind}: give the new step another name")
@@ -150,11 +134,11 @@ class Steps(StepState):
         self.refuse_if_late()
         self._is_further = True
         self.new_number(call)
-        if own := call.stored or call.row:  # a deploy may have removed the calls before it
+        if own := call.stored or call.row:  # the resume may have left out the calls before it
             call.after_turn = max(call.after_turn, own.after_turn or 0)
             self.journal.seen = max(self.journal.seen, call.after_turn)
-        if call.handled is not None and call.has_effect:
-            self._begin_in_block(call, call.handled)
+        if self.attempt.checkpoint is not None:  # it may be older than the first call
+            yield from self._note_checkpoint(call, 0)
         if self.outcomes:
             yield from self.outcomes.go_on(call)
         if self.successors:
@@ -178,7 +162,7 @@ class Steps(StepState):
                 lambda task: task.cancelled() or task.exception()
             )  # or asyncio would log it as unread
 
-    # Calls and effects in `except` and `finally` blocks (rules 3 and 5).
+    # Calls and effects in `except` and `finally` blocks (rule 3).
 
     def _note_block(self, call: Call) -> None:
         """Notes that the handler acts on an error. If it lets that error leave, a retry could take another path."""
@@ -187,41 +171,12 @@ class Steps(StepState):
             failures.note_step(call.name)
         if error is None or not call.has_effect:
             return
-        self._blocks.setdefault(id(error), (call.name, error))
         is_new = not (failures.of(error) or any(each.step.name for each in failures.behind(error)))
         if is_new and isinstance(error, Exception) and not isinstance(verdict_in(error), Cancel):
             if is_passing(error):
                 self.refuse(error)
                 raise Suspend
             failures.add(Failure(error, FailedStep(then=call.name)))
-
-    def _begin_in_block(self, call: Call, error: BaseException) -> None:
-        """Notes a call to which each resume has to come back."""
-        name = call_name(call.name, 0)
-        if not (name in self.journal.rows or call.stored or call.row):
-            self.refuse_new_error(f"step {call.name!r}", error)
-        if name not in self.journal.rows and (call.task or not self._threads.in_thread(call)):
-            block = Block(self._blocks[id(error)][0], summary_of(error), call.occurrence, call.after_turn)
-            block = block._replace(after_transaction=self.attempt.had_block, signals=self.attempt.plain_effects)
-            note = Step(name, call.number, "", None, json.dumps(block), after_turn=call.after_turn, call_of=call.name)
-            self.outcomes.notes.append(note)
-
-    def refuse_new_error(self, what: str, error: BaseException) -> None:
-        """Fails the attempt before the handler acts on an error that did not come when the run went on from this place."""
-        if not isinstance(error, Exception) or isinstance(verdict_in(error), Cancel):
-            return
-        replayed = any(each.step.stored for each in self.failures.behind(error)) and self.failures.is_of_step(error)
-        rows = (each.row for each in self.failures.behind(error) if each.row and each.task)
-        turn = min(((row.after_turn or 0) + 1 for row in rows), default=math.inf)  # other tasks may have got further
-        unsure = self.tasks is None and pool_works(self.attempt, {get_ident()})  # a thread may yet come to that step
-        if not (replayed or unsure or self.journal.has_block_for(error)) and (name := self.journal.gone_on_to(turn)):
-            refusal = Refused(
-                f"{what} cannot begin for the error {summary_of(error)}, because the run has already gone on to step {name!r} "
-                "without that error: guard a step that a deploy adds with ctx.patched, and move other code that may fail into "
-                f"a step. If step {name!r} is gone for good, redrive the run with --from-step={word(name)}"
-            )
-            refusal.__cause__ = error
-            raise self.refuse(error if is_passing(error) else refusal)
 
     def note_effect(self, *, stores: bool, by: Literal["itself", "block", "portion"]) -> None:
         """Notes that the handler changes the store outside the steps. It thereby goes on, as it does with a step.
@@ -230,38 +185,36 @@ class Steps(StepState):
         by: the change commits by itself, or is part of the open block, or is a new portion. A redrive continues after a portion.
         """
         failures, error = self.failures, handled_error()
-        missed = self.journal.missed(Call(OUTSIDE)) if error is None and by == "itself" else None
-        if (
-            missed
-            and missed.block
-            and missed.block.signals is not None
-            and missed.block.signals < self.attempt.plain_effects
-        ):
-            raise self.stop(missed)
         known = [each for each in failures.pending if isinstance(each.error, Exception)]
         self.attempt.acted_outside |= bool(by == "itself" or known or error is not None or failures.missed)
         failures.note_step(OUTSIDE)
         failures.has_effect = True
-        if error is not None and not failures.is_of_step(error):
-            if stores and isinstance(error, Exception) and ANSWER not in self.journal.rows:
-                block = Block(OUTSIDE, summary_of(error), 0, self.journal.seen, signals=self.attempt.plain_effects)
-                self.journal.rows[ANSWER] = Step(
-                    ANSWER, self.number, "", None, json.dumps(block), after_turn=0, call_of=OUTSIDE
-                )
-                self.outcomes.notes.append(self.journal.rows[ANSWER])
-            if not failures.behind(error):
-                failures.add(Failure(error, FailedStep()))
-                failures.has_answered |= by != "block"
+        if error is not None and not (failures.is_of_step(error) or failures.behind(error)):
+            failures.add(Failure(error, FailedStep()))
+            failures.has_answered |= by != "block"
         if stores and self.outcomes:
             run_now(self.outcomes.go_on(Call(OUTSIDE)))
         for failure in (*known, *failures.behind(error)):
             failure.step = failure.step._replace(then=failure.step.then or OUTSIDE)
 
-    def before_effect(self, *, opens_block: bool = False) -> None:
-        """Refuses an effect that no step can follow, if the handler has missed a call."""
-        missed = self.journal.missed() or (self.tasks and self.journal.missed_race())
-        if missed and not (opens_block and missed.block and missed.block.after_transaction):
-            raise self.stop(missed)
+    def before_effect(self, what: str = OUTSIDE) -> None:
+        """Refuses an effect outside the steps, or the handler's return, if the resume has not met every stored call."""
+        if missed := self.journal.missed:
+            raise self.stop(missed, Call(what, handled_error()))
+
+    def before_checkpoint(self, *, awaited: bool = False) -> Work[None]:
+        """Comes before the handler's checkpoint, after which a resume may leave out the calls so far."""
+        yield from self.read(call := Call(OUTSIDE, awaited=awaited))
+        with TURN:
+            owed = next(iter(self.journal.owed.values()), None)
+        yield from self._note_checkpoint(call, owed.number - 1 if owed else self.number)
+
+    def _note_checkpoint(self, call: Call, up_to: int) -> Work[None]:
+        journal = self.journal
+        if up_to > journal.checkpointed or CHECKPOINTED not in journal.rows:
+            note = leaving_out(CHECKPOINTED, max(up_to, journal.checkpointed))
+            yield from self.keep(call, self.keeping([note]))
+            journal.rows[CHECKPOINTED], journal.checkpointed = note, max(up_to, journal.checkpointed)
 
     # Other members of `ctx`.
 
@@ -275,7 +228,7 @@ class Steps(StepState):
         if name not in journal.patches:
             refuse_if_over(self.attempt, self.pools)
             # A step that was cut off has no row. The earlier code is safe in any run, so the doubt counts for it.
-            has_passed = journal.gone_on_to() or (self.attempt.run.cut_off and not self._is_further)
+            has_passed = journal.has_gone_on or (self.attempt.run.cut_off and not self._is_further)
             journal.patches[name] = not has_passed
             note = self.note(journal.seen, patches={name: not has_passed})
             if self.calls or self.attempt.block:  # a step or block may hold SQLite's lock

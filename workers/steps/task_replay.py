@@ -12,6 +12,9 @@ lazy from rota.workers.runtime.run_queue import Timer
 lazy from rota.workers.steps.call import Call
 lazy from rota.workers.steps.task_order import TaskOrder
 
+_SHORT_SECONDS = 3.0
+"""Even a resume in a sandbox waits for timers up to this length."""
+
 
 class Replay:
     """The open calls of one attempt that have a stored outcome."""
@@ -67,17 +70,19 @@ class Replay:
             return self._go_by_name()
         if not (row or self._cancelled) or self._order.unbegun or self._order.is_working():
             return False
-        if held := next((row for row in ahead.values() if row.step_name in self._queue.timers), None):
-            return self._pass_to_timer(held, self._queue.timers[held.step_name])
+        cancels = {row.seen_at for row in self._cancelled.values()}
+        for row in (row for row in ahead.values() if row.is_timer):
+            if timer := self._moved_timer(row) if row.seen_at in cancels else self._queue.timers.get(row.step_name):
+                return self._pass_to_timer(row, timer)
         if self._cancelled:
             self._may_go_on(Missed(next(iter(self._cancelled)).name, CANCELLED))
         return False
 
     def _pass_to_timer(self, row: Step, timer: Timer) -> bool:
         """Lets a stored timer ring although others came before it. While work is pending, it first takes its real time."""
-        if not self._may_go_on(self._missed_before(row), timers=True):
+        if not self._may_pass_to(row, timers=True):
             return False
-        if self._calls or not self._queue.may_work([call.task for call in self._order.open]):
+        if self._calls or not self._may_work():
             return self._fire(row, timer)
         self._queue.arm_timers(())
         return False
@@ -90,8 +95,6 @@ class Replay:
     def _timer_of(self, row: Step) -> Timer | None:
         """The pending timer for a stored one. If that has cancelled a call, a deploy may have changed its length."""
         timers = self._queue.timers
-        if self._order.has_new_calls and self._journal.lacks_cancelled(row):  # it may be the timeout of an added step
-            return None
         timer = timers.get(row.step_name) or earlier_rows.timer_of(row, timers.values())
         if timer is None and self._uncancelled(row.seen_at):
             place = row.step_name.split()[:2]
@@ -100,7 +103,7 @@ class Replay:
         return timer
 
     def _moved_timer(self, row: Step) -> Timer | None:
-        """The pending timer for a stored one, even if a deploy has removed the step before it."""
+        """The pending timer for a stored one, even if the resume has left out the step before it."""
         timers, ahead = self._queue.timers, self._journal.ahead
         alike = (timers[key] for key in timers if key.split()[2:] == row.step_name.split()[2:] and key not in ahead)
         turn = int(row.step_name.split()[1])
@@ -122,53 +125,57 @@ class Replay:
                 break
             if row.is_timer and not self._order.has_new_calls and (timer := self._moved_timer(row)):
                 return self._pass_to_timer(row, timer)
-        if not self._may_go_on(self._missed_before(row)):
+        if not self._may_pass_to(row):
             return False
         journal.pass_to(row.seen_at - 1)
         return self._give(row)
 
     def allows_new(self) -> bool:
         """Whether the calls without an outcome may begin. Stops the run if the handler has missed a call."""
-        journal, calls = self._journal, self._order.unbegun
-        if self._order.ended or not (journal.ahead or journal.owed or self._cancelled or self._calls):
+        journal = self._journal
+        if self._order.ended or not (journal.ahead or journal.missed or self._cancelled or self._calls):
             return True
-        missed = self._uncancelled(journal.seen) or journal.missed_race([*self._order.open])
-        # A timeout has no turn of its own. The call is above it while the handler has set no timer since the latest outcome.
-        is_above = next(iter(journal.ahead), "").startswith(f" timer {journal.seen} ") and not self._queue.counts
-        missed = missed or next(filter(None, (journal.missed(call, is_above=is_above) for call in calls)), None)
-        if self._calls or not self._may_go_on(missed):
+        if self._calls or not self._may_go_on(journal.missed or self._uncancelled(journal.seen)):
             return False
-        journal.pass_to(max((own.after_turn or 0 for call in calls if (own := call.stored or call.row)), default=0))
-        if journal.ahead and not (len(self._order.open) == 1 and journal.replays):
-            if left_out := [name for name, row in journal.ahead.items() if not row.is_timer]:
-                self._order.outcomes.notes.append(self._steps.note(0, excused=left_out))
-            journal.ahead.clear()
+        journal.ahead.clear()
         return True
 
-    def _missed_before(self, row: Step) -> Missed | None:
-        return self._uncancelled(row.seen_at - 1) or self._journal.missed_race([*self._order.open], before=row)
+    def _may_pass_to(self, row: Step, *, timers: bool = False) -> bool:
+        """Whether an outcome may come before earlier ones. While work is pending, that might change the winner of a race."""
+        skipped = self._journal.skipped(row) if self._may_work() or self._has_timers() else None
+        return self._may_go_on(self._uncancelled(row.seen_at - 1) or skipped, timers=timers)
 
     def _uncancelled(self, turn: int) -> Missed | None:
         """A call that the handler had cancelled by a turn."""
         late = (call for call, row in self._cancelled.items() if row.seen_at <= turn)
-        return next((Missed(call.name, CANCELLED) for call in late if call.name not in self._journal.excused), None)
+        return next((Missed(call.name, CANCELLED) for call in late), None)
+
+    def _may_work(self) -> bool:
+        return self._queue.may_work([call.task for call in self._order.open])
+
+    def _has_timers(self) -> bool:
+        """Whether a timer that is not stored will ring while the resume waits."""
+        unstored = (each for each in self._queue.timers.values() if each.key not in self._journal.ahead)
+        return any(each.seconds < max(self._stay * self._steps.patience, _SHORT_SECONDS) for each in unstored)
+
+    @property
+    def _stay(self) -> float:
+        is_brief = self._steps.store.throwaway and not self._queue.has_threads()
+        return step_parking.MOMENT if is_brief else step_parking.STAY_SECONDS
 
     def _may_go_on(self, missed: Missed | None, *, timers: bool = False) -> bool:
         """Gives work outside the steps time to come to the next stored call. Then stops the run if that is `missed`."""
-        steps, queue, order = self._steps, self._queue, self._order
+        steps, order = self._steps, self._order
         if not (missed or (self._is_patient and self._journal.ahead)):
             return True
-        may_work, sandbox = queue.may_work([call.task for call in order.open]), steps.store.throwaway
-        seconds = step_parking.MOMENT if sandbox and not queue.has_threads() else step_parking.STAY_SECONDS
-        seconds *= 3 * steps.attempt.run.attempt if missed else 1
-        longest = max(seconds, 3.0)
-        unstored = (each for each in queue.timers.values() if each.key not in self._journal.ahead)
-        if (missed or timers) and any(each.seconds < longest for each in unstored):
-            may_work, seconds = True, longest
+        may_work, seconds = self._may_work(), self._stay * (steps.patience if missed else 1)
+        if (missed or timers) and self._has_timers():
+            may_work, seconds = True, max(seconds, _SHORT_SECONDS)
         if may_work and (rest := steps.changed_at + seconds - time.monotonic()) > 0:
             order.wake(rest)
             return False
         if missed:
-            steps.stop(missed, sure=sandbox or missed.is_earlier or not (may_work or self._had_timer))
+            new = max(order.unbegun, key=lambda call: not (call.stored or call.row), default=None)
+            steps.stop(missed, new, may_work=(may_work or self._had_timer) and not steps.store.throwaway)
         self._is_patient = not may_work
         return not missed

@@ -58,22 +58,15 @@ class ThreadOrder:
             raise steps.stop(Missed(call.name, CANCELLED))
         with TURN:
             steps.journal.ahead.pop(row.step_name, None)
-            self._arrive(call, row.seen_at - 1)
             steps.journal.seen = max(steps.journal.seen, row.seen_at)
-
-    def _arrive(self, call: Call, turn: int) -> None:
-        if self._steps.tasks is None and not self.in_thread(call):
-            self._steps.journal.pass_to(turn, all_of_them=True)
 
     def perform[T](self, call: Call, work: Work[T]) -> Work[T]:
         steps, journal = self._steps, self._steps.journal
-        if journal.rows:
-            with TURN:
-                self._arrive(call, (own.after_turn or 0) if (own := call.stored or call.row) else 0)
-            while missed := journal.missed(call):
-                if not ((self.in_thread(call) or self._may_work(call)) and self._parking.stays(self._stay(call))):
-                    raise steps.stop(missed)
-                yield _pause(call)
+        while (missed := journal.missed) and not self._goes_by_name(call):
+            may_work = self._may_work(call) or self.in_thread(call)
+            if not (may_work and self._parking.stays(self._stay(call) * steps.patience)):
+                raise steps.stop(missed, call, may_work=may_work)
+            yield _pause(call)
         try:
             return (yield from work)
         except asyncio.CancelledError:
@@ -83,6 +76,17 @@ class ThreadOrder:
         finally:
             if call.has_turn and call.turn > journal.seen:
                 journal.seen = call.turn
+
+    def _goes_by_name(self, call: Call) -> bool:
+        """Whether a new call cannot wait for the stored ones, because it blocks a thread or loop that these may need.
+
+        One that acts on an error waits all the same, because it might undo what the stored calls have done.
+        """
+        if call.handled is not None:
+            return False
+        if call.awaited or not running_loop():
+            return self.in_thread(call)
+        return bool(self._steps.attempt.work) if self._steps.tasks else len(asyncio.all_tasks()) > 1
 
     def take_turn(self, call: Call, *, locks: bool = False) -> Work[None]:  # noqa: ARG002 - no commit waits for another here
         with TURN:

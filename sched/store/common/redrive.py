@@ -19,12 +19,13 @@ from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import LEFT_OUT_JSON, up_to_few
 from rota.sched.base.storable import loads
+from rota.sched.model.attempts import has_stopped
 from rota.sched.model.dead import LEAST_PORTION, DeadFilter, DeadResult, DeadRow, Earlier, Redrive
 from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
 from rota.sched.model.refusals import GIVEN_UP, refusal
 from rota.sched.model.step_redrives import resumed
-from rota.sched.model.steps import ANSWER
+from rota.sched.model.steps import BY_NAME, leaving_out
 from rota.sched.store.common.dead_children import cancel_given_up, reopen_calls, still_dead_below
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, drop_children, pass_on_end
@@ -77,14 +78,15 @@ def _take(
         chosen = set(batch.runs)
         stored = {name for row in rows if row.key in chosen for name in loads(row.args)}
         batch.dropped.update(dropped_args(stored, loads(how.args)))
+    stopped = (yield from _stopped(store, batch.runs)) if how and how.still_wanted else set()
     written = (yield from write(batch.runs)) if batch.runs else {}
     leave(batch, [key for key in batch.runs if key not in written], refusal("elsewhere"))
     ids = sorted({key.job_id for key in written})
     batch.keys_back = {job_id: batch.keys_back[job_id] for job_id in ids if job_id in batch.keys_back}
     for key in written.keys() & repeats.keys():
         batch.discarded += yield from _forget(store, key, repeats[key], how.from_step if how else None)
-    for key in written if how and how.still_wanted else ():
-        yield from store.forget_steps(key, [ANSWER], give_back=False)
+    for key in written.keys() & stopped:
+        yield from _go_on_by_name(store, key)
     for job_id in batch.keys_back:
         yield from store.give_key_back(job_id)
     yield from after_redrive(
@@ -119,6 +121,21 @@ def _forget(store: Any, key: RunKey, names: Sequence[str], step: str | None) -> 
     if unfinished := resumed(rows, step):
         yield from store.write_wait(key, unfinished, renews=False)
     return discarded
+
+
+def _stopped(store: Store, keys: Sequence[RunKey]) -> Steps[set[RunKey]]:
+    """The dead runs whose latest resume has not met a stored call."""
+    found = set()
+    for key in keys:
+        rows = yield from store.rows("dead", Filter(job=key.job_id, tick=key.scheduled_for, limit=1))
+        found |= {key for row in rows if has_stopped(row["errors"])}
+    return found
+
+
+def _go_on_by_name(store: Any, key: RunKey) -> Steps[None]:
+    latest, now = max((row.number for row in (yield from store.steps_of(key))), default=0), (yield from store.clock())
+    note = leaving_out(BY_NAME, latest, met=[])._replace(begun_at=rfc3339(now))
+    yield from store.write_wait(key, note, renews=False)
 
 
 def _redrive_children(
