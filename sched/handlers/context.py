@@ -11,6 +11,7 @@ from typing import Any, Literal, Protocol, TypeVar, Unpack, overload
 lazy import psycopg
 lazy import sqlalchemy as sa
 lazy from rota.sched.model.job import Call, JobRef
+lazy from rota.sched.model.limits import Limit
 lazy from rota.sched.model.needs import BatchMember
 lazy from rota.sched.model.policy import Duration
 lazy from rota.sched.model.request import Options, Submittable
@@ -349,6 +350,20 @@ class Context(Protocol):
         Args:
             fraction: the part of the work that is done, from 0 to 1.
             note: a short text for people. Rota masks its secrets, as in a log.
+        """
+
+    def spend(self, limit: Limit, amount: float) -> None:
+        """Reports that the run has used an amount of a limit's rate, such as the tokens of a model's answer. Later starts wait for it.
+
+        The amounts of an attempt first use up the `cost` that it has paid at its start. The call never waits, and is the same in
+        `def` and `async def`. It counts at once, even if its step or attempt then fails. A resume does not count it again.
+
+        Args:
+            limit: a limit with a `cost`, of this handler or another one of its app. The amount also counts for the run's limit key.
+            amount: a number from 0 to 1,000,000,000.
+
+        Raises:
+            UsageError: the amount is invalid, the limit has no `cost`, or no handler of the app has the limit.
         """
 
     def emit(self, value: Any) -> None:

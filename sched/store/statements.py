@@ -15,6 +15,7 @@ lazy from rota.sched.model.job import JobRef, NewJob
 lazy from rota.sched.model.limits import StoredLimit
 lazy from rota.sched.model.limits.admission import HeldGroup, Slot
 lazy from rota.sched.model.limits.held import HeldRun
+lazy from rota.sched.model.limits.pace import LatestStart
 lazy from rota.sched.model.names import Announced, Clash, HandlerRow
 lazy from rota.sched.model.needs import Branch, Edge, Failure, OpenEdge
 lazy from rota.sched.model.order import First, Place
@@ -125,6 +126,12 @@ class Statements(Protocol):
 
         Leaves out future times.
         """
+
+    def lock_starts(self, scopes: Sequence[str]) -> Steps[None]:
+        """Keeps others from recording a start in these scopes until the commit, also in those that have none yet."""
+
+    def write_starts(self, starts: Sequence[LatestStart]) -> Steps[None]:
+        """Replaces the latest starts of locked scopes."""
 
     def cost_arguments(self, gates: Sequence[str], most: int | None) -> Steps[list[tuple[str, str, str | None]]]:
         """The gates, handler and arguments (JSON text, with at least the numbers) of runs with these gates.

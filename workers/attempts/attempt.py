@@ -15,6 +15,7 @@ from rota.sched.base.storable import loads
 from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
 from rota.sched.model.attempts import Begun, End, EndKind
 from rota.sched.model.inheritance import Inheritance
+from rota.sched.model.limits import Limit, StoredLimit
 from rota.sched.model.policy import NO_POLICY, Policy, Retry
 from rota.sched.model.states import SUSPECT_LOSSES
 from rota.workers.attempts.handover import NOTHING, Pending
@@ -162,6 +163,7 @@ class Attempt:
     steps: the attempt's `Steps`, from the first step or wait until the handler has ended.
     shared_call: its `SharedCall`, if its handler takes many jobs in one call.
     stream: its `Stream`, once the run has emitted a value.
+    spending: its `Spending`, once the run has called `ctx.spend`.
     failed_step: what the handler's error has to do with its steps.
     secrets: hides the secret arguments in logs and errors, while the attempt exists.
     log: the lines that the handler has logged. None until there is a line.
@@ -211,6 +213,7 @@ class Attempt:
     halt: Halt | None = None
     steps: Any = None
     stream: Any = None
+    spending: Any = None
     shared_call: Any = None
     failed_step: FailedStep | None = None
     secrets: KnownSecrets | None = None
@@ -332,6 +335,13 @@ class Attempt:
         tenant = tenant if app and app.inherit_tenant else None
         inherited = Inheritance(tenant, policy.meta, dead, policy.dead_handler, policy.after_cancel, policy.after_alert)
         return inherited if any(inherited) else None
+
+    def key_in(self, limit: Limit) -> str:
+        """The run's limit key in a limit."""
+        own = self.handler.limit
+        default = self.handler.default_key if own and own.key == limit.key else None
+        stored = StoredLimit(limit.name, code={"keyed": {"": {"key": limit.key, "default": default}}})
+        return stored.key_of(self.run.tenant, self.run.args)
 
     @property
     def timeout(self) -> float | None:

@@ -18,7 +18,6 @@ from rota.sched.base.storable import clean
 from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, UnknownArgument
 from rota.sched.model.attempts import ACTED_OUTSIDE, End, Fault, entry
-from rota.sched.model.limits.gates import StoredLimit
 from rota.sched.model.policy import Retry, is_one_of
 from rota.sched.model.run import pause_without_handler
 from rota.workers.attempts import results
@@ -35,6 +34,8 @@ DETAILS = "_rota_details"
 """The attribute of an exception for a dict of extra fields, which the store keeps with the error. `django.tasks` uses it."""
 FOOTNOTE = "_rota_footnote"
 """The attribute of an exception for a last line of its stored traceback. `add_note` does not work on every exception."""
+HOPELESS = "_rota_hopeless"
+"""The attribute of an exception that says why no retry can help. Unlike with `NoRetry`, the handler can catch the usual class."""
 LINGERED = (
     "the handler has not returned within 30 s after its transaction block, so nothing was committed. A block holds its locks until "
     "the handler or step returns: move the code after it into a job of its own, and submit that with ctx.follow"
@@ -291,8 +292,7 @@ def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -
     run = attempt.run
     if run.failures < FORGIVEN and not (end.dies and is_one_of(error, (NoRetry, attempt.handler.retry.never))):
         end = end._replace(kind="snooze", seconds=pause or OUTAGE.delay(run.failures + 1, random))
-    keyed = {"keyed": {"": {"key": limit.key, "default": attempt.handler.default_key}}}
-    key = StoredLimit(limit.name, code=keyed).key_of(run.tenant, run.args) if per_key else None
+    key = attempt.key_in(limit) if per_key else None
     return end._replace(fault=Fault(pause, key, again=run.failures >= _SUSPECT))
 
 
@@ -314,6 +314,8 @@ def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: flo
     place = f"step {step.name!r}: " if step and step.name and f"step {step.name!r}" not in summary else ""
     if isinstance(error, NoRetry):
         final = _text(error) or "its handler raised NoRetry"
+    elif number < policy.attempts and (why := _why_hopeless(error)):
+        final = f"{summary}; {why}"
     elif not (
         policy.wants(error) or isinstance(error, RetryAfter)
     ):  # the framework of a hosted task may have retried it
@@ -327,6 +329,11 @@ def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: flo
     else:
         return attempt.end("retry", place + summary, error=entry, seconds=seconds)
     return attempt.end("dead", place + final, error=entry)
+
+
+def _why_hopeless(error: BaseException) -> str | None:
+    members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
+    return vars(error).get(HOPELESS) or next(filter(None, map(_why_hopeless, members)), None)
 
 
 def success(attempt: Attempt, value: Any) -> End:

@@ -51,6 +51,8 @@ class Pools:
         """The `StepCommits` of this process, once a handler has steps."""
         self.stream_writer: Any = None
         """The `StreamWriter` of this process, once a run has a stream."""
+        self.spend_writer: Any = None
+        """The `SpendWriter` of this process, once a run has called `ctx.spend`."""
         self.stopping: Callable[[], bool] = lambda: False
         """Whether the worker is stopping. Its runs then begin no further step."""
         self.line = Line()

@@ -1,5 +1,6 @@
 """The interface through which the adapters for other frameworks work with the run behind a `ctx`."""
 
+import json
 from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Any
@@ -7,10 +8,11 @@ from typing import Any
 from rota.sched.handlers.exceptions import Suspend
 from rota.sched.store.transaction import Transaction, run_awaited, run_now
 from rota.workers.attempts.handover import NOTHING
-from rota.workers.attempts.judge_attempt import judge
+from rota.workers.attempts.judge_attempt import HOPELESS, judge
 from rota.workers.commits.ended_blocks import roll_back
 from rota.workers.runtime.forks import running_loop
 from rota.workers.runtime.run_queue import QUEUE
+from rota.workers.steps.step_state import IN_STEP
 lazy from rota.sched.model.policy import Retry
 lazy from rota.workers.attempts.attempt import Attempt
 lazy from rota.workers.commits.connection_pools import Pools
@@ -48,6 +50,24 @@ class AdaptedRun:
     def ends_run(self, error: BaseException) -> bool:
         """Whether no further attempt would follow if the handler raised `error` now."""
         return judge(self.attempt, None, error, 0.5).kind in {"dead", "cancelled"}
+
+    def forbid_retry(self, error: BaseException, why: str) -> None:
+        """Makes an error final for the step or handler that raises it. The error of a step keeps its own verdict."""
+        steps = self.attempt.steps
+        if self.attempt.step is not None or not (steps and steps.failures.is_of_step(error)):
+            vars(error)[HOPELESS] = why
+
+    async def keep_note(self, **fields: object) -> None:
+        """Stores facts for later attempts, from the function of an async step that is about to fail. No note is a step."""
+        await self.discard_writes()  # a block may have SQLite's lock
+        steps, call = self.attempt.steps, IN_STEP.get().call
+        await run_awaited(steps.keep(call, steps.keeping([steps.note(call.after_turn, **fields)])))
+
+    def notes(self, field: str) -> list[Any]:
+        """The values of a field in the notes of earlier attempts, oldest first. Call it once a step has begun."""
+        rows = sorted(self.attempt.steps.journal.rows.values(), key=lambda row: row.number)
+        notes = (json.loads(row.result) for row in rows if row.is_timer and not row.ended_at)
+        return [note[field] for note in notes if field in note]
 
     def join_blocks(self, submit: Callable[[ExitStack], None]) -> None:
         """Makes each sync block of the handler begin with a call of `submit` (`Attempt.joins_block`)."""

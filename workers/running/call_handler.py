@@ -134,9 +134,13 @@ def _concluded(attempt: Attempt, invoke: Callable[[], Any]) -> Any:
         if snoozes := _snoozes(attempt, error):
             snoozes()
         raise
-    if attempt.block or attempt.steps:
-        _conclude(attempt, value, None)
-    return value
+    else:
+        if attempt.block or attempt.steps:
+            _conclude(attempt, value, None)
+        return value
+    finally:
+        if attempt.spending and not attempt.block:  # an open block has SQLite's lock
+            run_now(attempt.spending.wait(awaited=False))
 
 
 def _conclude(attempt: Attempt, value: Any, error: BaseException | None) -> None:
@@ -154,9 +158,13 @@ async def _aconcluded(attempt: Attempt, invoked: Coroutine[Any, Any, Any]) -> An
         if snoozes := _snoozes(attempt, error):
             await to_thread(snoozes)
         raise
-    if attempt.block or attempt.steps:
-        await run_awaited(conclude(attempt, value, None, awaited=True))
-    return value
+    else:
+        if attempt.block or attempt.steps:
+            await run_awaited(conclude(attempt, value, None, awaited=True))
+        return value
+    finally:
+        if attempt.spending and not (attempt.block or isinstance(sys.exception(), GeneratorExit)):
+            await run_awaited(attempt.spending.wait(awaited=True))
 
 
 def _snoozes(attempt: Attempt, error: BaseException) -> Callable[[], None] | None:

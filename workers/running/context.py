@@ -45,7 +45,7 @@ from rota.workers.commits.transaction import (
     superseded,
     use_checkpoint,
 )
-from rota.workers.running import call_handler
+from rota.workers.running import call_handler, spending
 from rota.workers.running.repeats import Repeats, call_of, needs_receipt
 from rota.workers.running.shared_calls import SharedCall
 from rota.workers.running.stream import Stream, StreamFullError
@@ -61,6 +61,7 @@ lazy import sqlalchemy as sa
 lazy from rota.sched.handlers.handler import Owner
 lazy from rota.sched.member.heartbeat import Trust
 lazy from rota.sched.model.job import Call, JobRef, NewJob
+lazy from rota.sched.model.limits import Limit
 lazy from rota.sched.model.needs import BatchMember
 lazy from rota.sched.model.policy import Duration
 lazy from rota.sched.model.steps import Signalled
@@ -520,6 +521,25 @@ class RunContext:
         self._attempt.progress = self._progress = json.dumps(report)
         if self._own_steps:
             self._own_steps.progress = self._progress
+
+    def spend(self, limit: Limit, amount: float) -> None:
+        attempt, pools = self._whole, self._pools
+        spending.check(attempt, limit, amount)
+        if pools.forked:
+            refuse_if_over(attempt, pools)
+        if AS_CALLER.get()(self._is_replayed):
+            return
+        with TURN:
+            pools.spend_writer = pools.spend_writer or spending.SpendWriter(pools)
+            attempt.spending = attempt.spending or spending.Spending(attempt, pools.spend_writer)
+        attempt.spending.add(limit.name, attempt.key_in(limit), amount)
+
+    def _is_replayed(self) -> bool:
+        """Whether the caller is outside the steps, at a place from which an earlier attempt has gone on to a step or wait."""
+        if self._attempt.step is not None or not self._whole.run.has_steps or self._whole.over:
+            return False
+        self._steps.read_now()
+        return self._steps.journal.gone_on_to() is not None
 
     def emit(self, value: Any) -> None:
         AS_CALLER.get()(self._emit, value)  # so the pool of a step emits for that step

@@ -12,6 +12,7 @@ import sys
 from collections import abc
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from dataclasses import is_dataclass
 from datetime import datetime
 from enum import Enum
 from functools import cache, reduce
@@ -20,6 +21,8 @@ from types import FunctionType, MemberDescriptorType, ModuleType
 from typing import Any, NoReturn
 from zoneinfo import ZoneInfo
 
+lazy import pydantic
+from rota.sched.base.errors import UsageError
 from rota.sched.base.known_secrets import hide
 from rota.sched.handlers.annotations import Conversion
 from rota.sched.handlers.exceptions import UnknownArgument
@@ -136,10 +139,7 @@ class Packer:
                 return {"type": _path(value)} if isinstance(value, type) else {"error": self.error(value, depth)}
             with suppress(Exception):  # the serializers of a user's class may raise anything
                 if kind.__module__ != "builtins" and _has_path(kind):
-                    dumped = hide(Conversion(kind).dump(value, "value", self._left))
-                    self._left -= len(dumped)
-                    zone = getattr(value.tzinfo, "key", None) if kind is datetime else None
-                    return {"object": _path(kind), "json": json.loads(dumped), "zone": zone}
+                    return self._object(value)
         attributes = getattr(value, "__dict__", {}) if self._left > 0 else {}
         numbers = {name: each for name, each in attributes.items() if type(name) is str and _is_number(each)}
         self._left -= 20 * len(numbers)
@@ -156,6 +156,23 @@ class Packer:
             "operators": operators,
             "shape": next((each.__name__ for each in (abc.Mapping, abc.Sequence) if issubclass(kind, each)), None),
         }
+
+    def _object(self, value: Any) -> dict[str, Any]:
+        """Converts an object like the result of a step. Raises an error if it would not come back equal."""
+        kind = type(value)
+        try:
+            form, dumped = "json", Conversion(kind).dump(value, "value", self._left)
+        except UsageError:
+            # Rota refuses a whole class for one field that may have bytes, such as the answer of a model. This object may have none.
+            if not is_dataclass(kind):
+                raise
+            adapter = pydantic.TypeAdapter(kind)
+            form, dumped = "pydantic", adapter.dump_json(value, warnings="error").decode()
+            if len(dumped) > self._left or adapter.validate_json(dumped) != value:
+                raise
+        self._left -= len(dumped := hide(dumped))
+        zone = getattr(value.tzinfo, "key", None) if kind is datetime else None
+        return {"object": _path(kind), form: json.loads(dumped), "zone": zone}
 
     def _keeps(self, text: str | bytes) -> bool:
         fits = len(text) <= self._left
@@ -230,6 +247,8 @@ def _value(data: Any, refuse: Callable[[str], BaseException], path: str) -> Any:
             with suppress(LookupError):
                 return _find(name, type if "type" in data else object)
             data = {"lost": "builtins:object", "text": None, "numbers": {}}
+        case {"object": name, "pydantic": dumped}:
+            return pydantic.TypeAdapter(_find(name)).validate_json(json.dumps(dumped))
         case {"object": name, "json": dumped}:
             value = Conversion(_find(name)).load(dumped, path)
             return value.astimezone(ZoneInfo(data["zone"])) if data["zone"] else value

@@ -89,7 +89,8 @@ class Limit:
         each: the limit of each limit key.
         breaker: pauses the limit while a service is down.
         cost: the name of an argument, such as "tokens". Each start uses that much of `rate`, and of the rate in `each`. A cost is a
-            number from 0 up to the number in these rates. Rota refuses a job with any other value.
+            number from 0 up to the number in these rates. Rota refuses a job with any other value. If the cost is only an
+            estimate, report the real use with `ctx.spend`.
 
     `rota limits set` changes `running` and `rate` without a deployment, for the whole limit or for one limit key.
     """

@@ -23,6 +23,9 @@ MOMENT = 1.0
 LEAD = 0.1
 """Under a limit with a cost, a start may be this many more seconds ahead, so that small runs can start in batches."""
 
+_KEPT = 1e9
+"""The most seconds for which the store keeps a start. A larger number could overflow its times."""
+
 
 class LatestStart(NamedTuple):
     """The Unix times of the latest start under a rate (`began`), and of the next allowed start (`matters`).
@@ -93,3 +96,12 @@ def pace[K](
             began, cost = (now, (at - now) * rates[scope] + own[scope]) if scope in own else (at, 1.0)
             starts[scope], changed[scope] = (began, cost), LatestStart(scope, began, began + cost / rates[scope], cost)
     return early, sorted(changed.values())
+
+
+def after_spending(
+    scope: str, latest: Mapping[str, Sequence[float]], amount: float, rate: float, now: float
+) -> LatestStart:
+    """The latest start of a scope, once a run has spent `amount` beyond its cost. It counts like another start."""
+    began, cost = latest.get(scope, (now, 0.0))
+    owed = max(0.0, cost - max(0.0, now - began) * rate) + amount
+    return LatestStart(scope, now, now + min(owed / rate, _KEPT), owed)

@@ -9,7 +9,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import FEW, LEFT_OUT_JSON
 from rota.sched.model.attempts import Begins, Dispatch, End, Standing
 from rota.sched.model.limits.groups import gates_in
-from rota.sched.model.limits.pace import MOMENT, costs_of, pace, rates_of
+from rota.sched.model.limits.pace import MOMENT, LatestStart, costs_of, pace, rates_of
 from rota.sched.model.run import Run, pause_without_handler, unknown_to_worker, with_limits
 from rota.sched.model.states import SUSPECT_LOSSES, is_idle, states_that
 from rota.sched.model.ways import CHECKED_AGAIN
@@ -109,14 +109,23 @@ def _count_starts(store: Base, runs: Sequence[Run]) -> Steps[tuple[Collection[Ru
     limits = yield from store.named_limits({name for each in gates.values() for name, _ in gates_in(each)})
     if not (paced := {key: rates for key, each in gates.items() if (rates := rates_of(limits, each))}):
         return (), {}
-    yield from store.numbers(0)  # locks the counter, so that begins run one at a time
-    s, latest = t.latest_start.c, (yield from latest_starts(store, set().union(*paced.values())))
+    yield from lock_starts(store, scopes := [*set().union(*paced.values())])
+    latest = yield from latest_starts(store, scopes)
     costs = {run.key: costs_of(limits, gates[run.key], run.handler, run.args) for run in runs if run.key in paced}
     early, starts = pace(paced, latest, (yield from store.clock()).timestamp(), costs)
     if starts:
-        yield from in_portions(Delete(t.latest_start).where(s.scope.in_(KEYS)), [each.scope for each in starts])
-        yield Query(sa.insert(t.latest_start), [each._asdict() for each in starts])
+        yield from write_starts(starts)
     return (paced, early) if store.paces else ((), {})
+
+
+def lock_starts(store: Base, scopes: Sequence[str]) -> Steps[None]:  # noqa: ARG001 - one lock serves all
+    yield from store.numbers(0)
+
+
+def write_starts(starts: Sequence[LatestStart]) -> Steps[None]:
+    old = Delete(t.latest_start).where(t.latest_start.c.scope.in_(KEYS))
+    yield from in_portions(old, [each.scope for each in starts])
+    yield Query(sa.insert(t.latest_start), [each._asdict() for each in starts])
 
 
 def keep_starts(seconds: float) -> Steps[None]:

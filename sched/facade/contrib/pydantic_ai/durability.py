@@ -2,6 +2,7 @@
 
 import uuid
 from collections.abc import AsyncIterable, AsyncIterator, Mapping
+from contextvars import copy_context
 from functools import partial
 from typing import Any
 
@@ -11,21 +12,30 @@ from pydantic_ai.durable_exec import (
     DurableOperationBackend,
     ExternalEventWaiter,
 )
-from pydantic_ai.messages import PartDeltaEvent, PartStartEvent, TextPart, TextPartDelta
+from pydantic_ai.exceptions import FallbackExceptionGroup
+from pydantic_ai.messages import ModelResponse, PartDeltaEvent, PartStartEvent, TextPart, TextPartDelta
 from pydantic_ai.tools import AgentDepsT
 from rota.contrib.pydantic_ai.approvals import Waiter
 from rota.contrib.pydantic_ai.names import INSIDE, Runs, running
-from rota.contrib.pydantic_ai.operations import Backend
+from rota.contrib.pydantic_ai.operations import Backend, is_hopeless
+from rota.contrib.pydantic_ai.usage import SpendingModel
 from rota.sched.base import storable
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.handlers.context import current_run
 from rota.sched.handlers.exceptions import NoRetry, Suspend
+from rota.sched.model.limits import Limit
+from rota.sched.model.limits.cost import check_quota
 from rota.sched.model.policy import Retry
 from rota.workers.running.adapters import AdaptedRun
 lazy from pydantic_ai.agent import EventStreamHandler
-lazy from pydantic_ai.capabilities import WrapRunHandler
-lazy from pydantic_ai.models import Model
+lazy from pydantic_ai.capabilities import WrapModelRequestHandler, WrapRunHandler
+lazy from pydantic_ai.models import Model, ModelRequestContext
+
+_REPLAYS = (
+    "a retry would only replay the stored answers of the model. Change the code and redrive the run, or redrive it with "
+    "--from-step to ask the model again"
+)
 
 
 class RotaDurability(BaseDurabilityCapability[AgentDepsT]):
@@ -38,6 +48,8 @@ class RotaDurability(BaseDurabilityCapability[AgentDepsT]):
         stream: emit each piece of the model's text to the run's stream, as a string.
         retry: the policy of these steps. Default: that of the job. Rota does not retry `ModelRetry`, or a request that the
             provider has rejected.
+        limit: a limit with a `cost`. Each call of the model spends its input and
+            output tokens from it, as `ctx.spend` does.
         models: further instances of models, by a name that `agent.run(model=...)` can then use.
         event_stream_handler: gets the agent's events inside steps, so a resume does not repeat them.
         name: the first part of the names of the steps. Default: the agent's name.
@@ -53,11 +65,12 @@ class RotaDurability(BaseDurabilityCapability[AgentDepsT]):
         control_flow_error_types=(Suspend,),
     )
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the options
         self,
         *,
         stream: bool = False,
         retry: Retry | None = None,
+        limit: Limit | None = None,
         models: Mapping[str, Model] | None = None,
         event_stream_handler: EventStreamHandler[AgentDepsT] | None = None,
         name: str | None = None,
@@ -65,7 +78,9 @@ class RotaDurability(BaseDurabilityCapability[AgentDepsT]):
         check_flags(stream=stream)
         if retry is not None and not isinstance(retry, Retry):
             raise UsageError(f"the retry of RotaDurability is {quoted(retry)}: give Retry(...)")
-        self._retry, self._stores_events = retry, event_stream_handler is not None
+        if limit is not None:
+            check_quota(limit, "RotaDurability")
+        self._retry, self._limit, self._stores_events = retry, limit, event_stream_handler is not None
         handler = partial(_emit_text, event_stream_handler) if stream else event_stream_handler
         super().__init__(models=models, event_stream_handler=handler, name=name)
 
@@ -102,9 +117,26 @@ class RotaDurability(BaseDurabilityCapability[AgentDepsT]):
             if run.overlaps:  # a resume replays the order of these ends, so the runs that follow keep their numbers
                 await running().astep(run.step_name("end"), _nothing)
             return result
+        except Exception as error:
+            if is_hopeless(error) or isinstance(error, FallbackExceptionGroup):
+                AdaptedRun(running()).forbid_retry(error, _REPLAYS)
+            raise
         finally:
             runs.open.discard(run)
             INSIDE.reset(before)
+
+    async def wrap_model_request(
+        self, ctx: RunContext[AgentDepsT], *, request_context: ModelRequestContext, handler: WrapModelRequestHandler
+    ) -> ModelResponse:
+        if self._limit and (job := current_run()):
+            job.spend(self._limit, 0)  # a wrong limit fails before it has cost any tokens
+        if self.in_durable_context:
+            # The request's span is open only in this task, and pydantic-ai opens a stream in another one.
+            Runs.current().find(self.name, ctx.run_id).request = copy_context()
+        return await super().wrap_model_request(ctx, request_context=request_context, handler=handler)
+
+    def get_wrapper_model(self, model: Model) -> Model | None:
+        return SpendingModel(model, self._limit) if self._limit else None
 
     async def durable_sleep(self, seconds: float) -> None:
         await running().asleep(INSIDE.get()[-1].step_name("sleep"), seconds)

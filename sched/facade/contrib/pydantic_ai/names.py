@@ -5,6 +5,7 @@ agent `helper` in a handler has steps such as `helper/2/model` and `helper/2/ref
 number, as in `helper/2/model/3`.
 """
 
+import contextvars
 import re
 import uuid
 from collections import Counter
@@ -30,10 +31,11 @@ def running() -> Context:
 
 @dataclass(eq=False)
 class AgentRun:
-    """One run of an agent. `overlaps` says that another ran beside it."""
+    """One run of an agent. `overlaps` says that another ran beside it. `request` is the context of its latest model request."""
 
     name: str
     overlaps: bool = False
+    request: contextvars.Context | None = None
     _used: Counter[str] = field(default_factory=Counter)
 
     def step_name(self, what: str) -> str:
@@ -51,6 +53,8 @@ class Runs:
     def __init__(self) -> None:
         self.by_id: dict[tuple[str, str | None], AgentRun] = {}
         self.open: set[AgentRun] = set()
+        self.failed_usage: dict[str, dict[str, Any]] | None = None
+        """What the failed tries of each tool call have used in earlier attempts, once it is read."""
         self._numbers = Counter[str]()
 
     @staticmethod

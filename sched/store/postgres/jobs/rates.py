@@ -1,13 +1,13 @@
 """Enforces rate limits when a worker begins runs (`sched/model/limits/pace.py`).
 
 Messages can wait in the broker and then arrive together, so the schedulers' check of the rate is not enough. The
-statements here need no transaction block.
+statements of `count_starts` need no transaction block.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 from rota.sched.model.limits.groups import gates_in
-from rota.sched.model.limits.pace import TOLERANCE, costs_of, pace, rates_of
+from rota.sched.model.limits.pace import TOLERANCE, LatestStart, costs_of, pace, rates_of
 from rota.sched.store.postgres.fragments import array
 from rota.sched.store.postgres.jobs.limits import named_limits
 from rota.sched.store.transaction import Query, Steps
@@ -44,6 +44,16 @@ LATEST = """
 select scope, extract(epoch from began)::float8, cost from rota.latest_start
 where scope = any(%s::text[]) and began > 'epoch' and began < clock_timestamp() + interval '1 s'
 """
+# A row with the time 'epoch' stands for no start. WRITE moves `began`, so a COUNT whose READ came before it writes nothing.
+LOCK = """
+insert into rota.latest_start as s (scope, began, matters)
+select scope, 'epoch', now() from unnest(%s::text[]) scope order by scope on conflict (scope) do update set cost = s.cost where false
+"""
+WRITE = """
+update rota.latest_start s set began = to_timestamp(x.began), matters = to_timestamp(x.matters), cost = x.cost
+from unnest(%(scopes)s::text[], %(began)s::float8[], %(matters)s::float8[], %(costs)s::float8[]) x(scope, began, matters, cost)
+where s.scope = any(%(scopes)s::text[]) and s.scope = x.scope
+"""
 KEEP = """
 update rota.latest_start set matters = began + make_interval(secs => %(seconds)s) where scope = any(array(
   select scope from rota.latest_start where matters < began + make_interval(secs => %(seconds)s) order by scope for update))
@@ -55,6 +65,15 @@ delete from rota.latest_start where scope = any(array(select scope from rota.lat
 
 def latest_starts(scopes: Collection[str]) -> Steps[dict[str, tuple[float, float]]]:
     return {scope: (began, cost) for scope, began, cost in (yield Query(LATEST, [array(scopes)]))}
+
+
+def lock_starts(scopes: Sequence[str]) -> Steps[None]:
+    yield Query(LOCK, [array(scopes)])
+
+
+def write_starts(starts: Sequence[LatestStart]) -> Steps[None]:
+    scopes, began, matters, costs = map(array, zip(*starts, strict=True))
+    yield Query(WRITE, {"scopes": scopes, "began": began, "matters": matters, "costs": costs})
 
 
 def keep_starts(seconds: float) -> Steps[None]:
