@@ -21,11 +21,11 @@ from types import FunctionType, MemberDescriptorType, ModuleType
 from typing import Any, NoReturn
 from zoneinfo import ZoneInfo
 
-lazy import pydantic
 from rota.sched.base.errors import UsageError
 from rota.sched.base.known_secrets import hide
 from rota.sched.handlers.annotations import Conversion
 from rota.sched.handlers.exceptions import UnknownArgument
+lazy import pydantic
 
 _SIZE, _DEPTH, _TEXT = 100_000, 8, 20_000
 """The most characters and levels of an error's data, and the most characters of its text."""

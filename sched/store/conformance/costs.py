@@ -4,6 +4,7 @@ import json
 
 import pytest
 from rota.sched.model.limits import Each, Limit, SetLimit
+from rota.sched.store.common.limits.spending import spend
 from rota.sched.store.conformance.limits import _Gate
 lazy from rota.sched.store.conformance.testbed import House
 
@@ -63,3 +64,36 @@ def test_a_cost_that_can_never_fit_counts_as_one(house: House, args: str) -> Non
     gate.submit(7)
     assert len(gate.begin()) == 1
     assert [_costs_after(gate, seconds) for seconds in (3500, 100)] == [[], [7]]
+
+
+def test_a_spend_adds_to_what_the_rate_has_yet_to_cover(house: House) -> None:
+    gate = _Gate(house, _QUOTA)
+    gate.submit(600, 700)
+    assert _costs_after(gate, 0) == [600]
+    house.bed.pass_time(400)
+    house.run(spend(house.store, {("model", ""): 1000, ("unknown", ""): 5}))
+    assert [_costs_after(gate, seconds) for seconds in (1100, 100)] == [[], [700]]
+
+
+def test_a_spend_after_an_idle_time_holds_back_a_run_that_is_already_published(house: House) -> None:
+    gate = _Gate(house, _QUOTA)
+    gate.submit(1)
+    (published,) = gate.claim()
+    house.run(spend(house.store, {("model", ""): 1000}))
+    assert house.begin(gate.worker, published) == []
+    assert [_costs_after(gate, seconds) for seconds in (900, 100)] == [[], [1]]
+
+
+def test_a_spend_counts_for_its_key_and_for_the_whole_limit(house: House) -> None:
+    gate = _Gate(house, Limit("model", rate="10/s", key="tenant", each=Each(rate="3600/h"), cost="n"))
+    house.run(spend(house.store, {("model", "ann"): 4000, ("model", "eve"): 1000}))
+    gate.submit(1, tenant="ann")
+    gate.submit(2, tenant="bob")
+    assert [_costs_after(gate, seconds) for seconds in (400, 100, 3400, 100)] == [[], [2], [], [1]]
+
+
+def test_the_largest_spend_fits_the_slowest_rate(house: House) -> None:
+    gate = _Gate(house, Limit("model", rate="1/d", cost="n"))
+    house.run(spend(house.store, {("model", ""): 1e9}))
+    gate.submit(1)
+    assert _costs_after(gate, 86_400) == []

@@ -116,11 +116,12 @@ class RotaDurability(BaseDurabilityCapability[AgentDepsT]):
                 result = await super().wrap_run(ctx, handler=handler)
             if run.overlaps:  # a resume replays the order of these ends, so the runs that follow keep their numbers
                 await running().astep(run.step_name("end"), _nothing)
-            return result
         except Exception as error:
             if is_hopeless(error) or isinstance(error, FallbackExceptionGroup):
                 AdaptedRun(running()).forbid_retry(error, _REPLAYS)
             raise
+        else:
+            return result
         finally:
             runs.open.discard(run)
             INSIDE.reset(before)

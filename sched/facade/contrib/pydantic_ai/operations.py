@@ -28,7 +28,9 @@ def is_hopeless(error: BaseException) -> bool:
         return all(map(is_hopeless, error.exceptions))
     if isinstance(error, BaseExceptionGroup):  # the tasks of a tool
         return any(map(is_hopeless, error.exceptions))
-    return durable_exec.is_non_retryable(error) or isinstance(error, ModelRequestRejectedError | ModelQuotaExceededError)
+    return durable_exec.is_non_retryable(error) or isinstance(
+        error, ModelRequestRejectedError | ModelQuotaExceededError
+    )
 
 
 async def as_step(
@@ -39,7 +41,7 @@ async def as_step(
     spans: the context of the spans that pydantic-ai must drop if the step is only replayed. Default: the caller's.
     """
     ctx, executed = running(), False
-    policy, record = retry or AdaptedRun(ctx).retry, partial((spans or copy_context()).run, record_durable_unit)
+    policy = retry or AdaptedRun(ctx).retry
 
     @step(retry=policy)
     async def call() -> Any:
@@ -59,7 +61,7 @@ async def as_step(
     try:
         result = await ctx.astep(name, call)
     finally:
-        record(executed=executed)
+        (spans or copy_context()).run(record_durable_unit, executed=executed)
     return json.loads(result[_ESCAPED]) if isinstance(result, dict) and _ESCAPED in result else result
 
 

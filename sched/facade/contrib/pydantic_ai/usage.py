@@ -38,7 +38,8 @@ class SpendingModel(WrapperModel):
                 yield stream
         finally:
             if stream is not None:  # the provider also counts a stream that broke
-                self._spend([response := stream.get(), *(response.failed_attempts or ())])
+                response = stream.get()
+                self._spend([response, *(response.failed_attempts or ())])
 
     def _spend(self, requests: Iterable[ModelResponse | ModelRequestAttempt]) -> None:
         if ctx := current_run():
