@@ -73,7 +73,7 @@ PUBLIC_MODULES = [
     r"prometheus_client\.(core|exposition)",
     r"psycopg\.(abc|adapt|conninfo|errors|pq|pq\.abc|rows|sql|types\.(array|json))",
     r"pydantic\.(errors|json_schema)",
-    r"pydantic_ai\.(agent|capabilities|durable_exec|exceptions|messages|models|tools)",
+    r"pydantic_ai\.(agent|capabilities|durable_exec|exceptions|messages|models(\.wrapper)?|tools|usage)",
     r"pydantic_core\.core_schema",
     r"pymysql\.constants(\.\w+)?",
     r"rich\.\w+",
