@@ -5,7 +5,8 @@ code with the job. Here, a "trace" is that context as one string: the `tracepare
 space and the `tracestate` if there is one. Both share a string because workers of 0.3.0 would refuse an additional
 field in the job's policy.
 
-Each attempt is a span in that trace, with the attributes of OpenTelemetry's conventions for messaging.
+Each attempt is a span in that trace, with the attributes of OpenTelemetry's conventions for messaging. Each call of a
+step's function is a span below it.
 """
 
 import os
@@ -130,10 +131,24 @@ def span(
             **attributes,
         },
         links=links,
-        record_exception=False,
-        set_status_on_exception=False,
     )
-    return _with_outcome(signals, started)
+    return _WithOutcome(signals, started)
+
+
+def step_span(
+    attempt: Any, name: str, attributes: dict[str, Any], signals: tuple[type[BaseException], ...]
+) -> AbstractContextManager[object]:
+    """Returns a context that records the span of a step. Its parent is the caller's span.
+
+    attempt: the span of the attempt. It is the parent in a thread that lacks the handler's context variables.
+    """
+    api, name = _api(), mask_text(name)
+    started = api.get_tracer("rota").start_as_current_span(
+        name,
+        context=None if api.get_current_span().get_span_context().is_valid else api.set_span_in_context(attempt),
+        attributes={"rota.step": name, **attributes},
+    )
+    return _WithOutcome(signals, started)
 
 
 def _opted_in() -> bool:
@@ -145,18 +160,27 @@ def _opted_in() -> bool:
     return any(each.strip() in {"messaging", "messaging/dup"} for each in wishes)
 
 
-@contextmanager
-def _with_outcome(signals: tuple[type[BaseException], ...], started: AbstractContextManager[Any]) -> Iterator[object]:
-    with started as recording:
+class _WithOutcome(AbstractContextManager[object]):
+    """Enters a span, and records how its block ends.
+
+    OpenTelemetry never gets the error. It would record the secrets, and `contextlib` would fail on an immutable error.
+    """
+
+    def __init__(self, signals: tuple[type[BaseException], ...], started: AbstractContextManager[Any]) -> None:
+        self._signals, self._started = signals, started
+
+    def __enter__(self) -> object:
+        self._span = self._started.__enter__()
+        return self._span
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
         try:
-            yield recording
-        except signals as error:
-            recording.set_attribute("rota.signal", next(each.__name__ for each in signals if isinstance(error, each)))
-            raise
-        except Exception as error:
-            if recording.is_recording():
-                _record(recording, error)
-            raise
+            if signal := next((each for each in self._signals if isinstance(error, each)), None):
+                self._span.set_attribute("rota.signal", signal.__name__)
+            elif isinstance(error, Exception) and self._span.is_recording():
+                _record(self._span, error)
+        finally:
+            self._started.__exit__(None, None, None)
 
 
 def _record(recording: Any, error: Exception) -> None:

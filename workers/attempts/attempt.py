@@ -164,6 +164,7 @@ class Attempt:
     stream: its `Stream`, once the run has emitted a value.
     failed_step: what the handler's error has to do with its steps.
     secrets: hides the secret arguments in logs and errors, while the attempt exists.
+    span: its span, if the program uses OpenTelemetry.
     log: the lines that the handler has logged. None until there is a line.
     joins_block: set if another framework runs the handler. Each block calls it first, to store the tasks that belong to pending writes.
         It gets the stack that the block exits with its commit or rollback.
@@ -214,6 +215,7 @@ class Attempt:
     shared_call: Any = None
     failed_step: FailedStep | None = None
     secrets: KnownSecrets | None = None
+    span: Any = None
 
     step = None
     """Always None here. Inside a step, `ctx` uses a `StepAttempt`, which has the step's name (`steps/step_functions.py`)."""

@@ -90,7 +90,7 @@ def _call(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
             run_now(cast("Any", ctx)._resume_stream(awaited=False))  # noqa: SLF001 - it is no part of `Context`
         if not (handler.hooks or tracing.on() or "asgiref.sync" in sys.modules):
             return _concluded(attempt, partial(_invoke, ctx, attempt, arguments))
-        with RunThread().for_asgiref(), _span(ctx, attempt):
+        with RunThread().for_asgiref(), _span(ctx, attempt) as attempt.span:
             return _concluded(attempt, partial(_in_hooks, ctx, attempt, arguments))
 
 
@@ -106,7 +106,7 @@ async def _acall(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> A
             await run_awaited(cast("Any", ctx)._resume_stream(awaited=True))  # noqa: SLF001 - as above
         if not (handler.hooks or tracing.on() or "asgiref.sync" in sys.modules):
             return await _aconcluded(attempt, _ainvoke(attempt, handler.invoke, ctx, arguments))
-        with _thread().for_asgiref(), _span(ctx, attempt):
+        with _thread().for_asgiref(), _span(ctx, attempt) as attempt.span:
             return await _aconcluded(attempt, _in_async_hooks(ctx, attempt, arguments))
 
 

@@ -18,9 +18,10 @@ from types import FunctionType
 from typing import TYPE_CHECKING, Any, NamedTuple
 lazy from concurrent.futures import Executor
 
+from rota.sched.base import tracing
 from rota.sched.base.errors import UsageError
 from rota.sched.handlers.callables import called
-from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
+from rota.sched.handlers.exceptions import Cancel, NoRetry, Snooze, Suspend, UnknownArgument
 from rota.sched.handlers.signature import result_conversion
 from rota.sched.model.attempts import End, Standing
 from rota.sched.model.steps import VALUE_LIMIT
@@ -135,6 +136,15 @@ class StepAttempt:
         In an async handler, a sync function runs in a thread, and so does the commit of a transaction that it has opened.
         If the handler cancels such a step, the thread runs on, and commits nothing.
         """
+        work, span = self._in_step(function), self.whole.span
+        return self._traced(work) if span and span.is_recording() else work
+
+    def _traced(self, work: Work[str]) -> Work[str]:
+        names = {"rota.run": str(self.run.key), "rota.step.attempt": self.call.attempts + 1}
+        with tracing.step_span(self.span, self.step, names, (Snooze, Cancel, Suspend, asyncio.CancelledError)):
+            return (yield from work)
+
+    def _in_step(self, function: Function) -> Work[str]:
         invoke, before = partial(function.function, *function.args, **function.kwargs), IN_STEP.set(self)
         began, awaited = time.monotonic(), self.call.awaited
         try:

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
 
 import pytest
 from opentelemetry import propagate, trace
@@ -10,7 +14,7 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from pydantic import SecretStr
-from rota import App, Cancel, Context, DeadRun, Retry, Snooze, after, every
+from rota import App, Cancel, Context, DeadRun, Retry, Snooze, after, every, step
 from rota.sched.base import tracing
 from rota.sched.model import request
 from rota.sched.model.job import Call
@@ -199,3 +203,111 @@ def test_a_span_follows_the_conventions_for_messaging(monkeypatch, wish, name):
         "rota.queue": "traced",
         "rota.attempt": 1,
     }
+
+
+def spans_of(handler, *args):
+    """The spans of a job that succeeds, in the order of their starts."""
+    EXPORTER.clear()
+    with Sandbox(handler.app) as sandbox:
+        job = sandbox.client.submit(handler.call(*args))
+        sandbox.advance("1h")
+        assert sandbox.client.get(job).state == "succeeded"
+    return sorted(EXPORTER.get_finished_spans(), key=lambda each: each.start_time)
+
+
+def paths(spans):
+    by_id = {each.context.span_id: each for each in spans}
+
+    def path(span):
+        return f"{path(by_id[span.parent.span_id])}/{span.name}" if span.parent else span.name
+
+    return sorted(map(path, spans))
+
+
+def query() -> None:
+    trace.get_tracer("test").start_span("query").end()
+
+
+async def query_later() -> None:
+    await asyncio.sleep(0)
+    query()
+
+
+def test_a_step_has_a_span_when_it_runs_and_none_when_it_is_replayed():
+    @App("traced").handler
+    def order(ctx: Context) -> None:
+        ctx.step("pay", query)
+        ctx.sleep("rest", "1m")
+        with trace.get_tracer("test").start_as_current_span("own"):
+            ctx.step("pack", query)
+        with ThreadPoolExecutor() as pool:  # its thread lacks the handler's context variables
+            pool.submit(ctx.step, "ship", query).result()
+
+    spans = spans_of(order)
+    steps = [f"order/{name}{inner}" for name in ("own/pack", "pay", "ship") for inner in ("", "/query")]
+    assert paths(spans) == ["order", "order", "order/own", *steps]
+    attempt, pay, *_ = spans
+    run = attempt.attributes["rota.run"]
+    assert dict(pay.attributes) == {"rota.step": "pay", "rota.step.attempt": 1, "rota.run": run}
+
+
+def test_the_spans_of_concurrent_steps_are_siblings_and_a_cancel_is_no_error():
+    @App("traced").handler
+    async def order(ctx: Context) -> None:
+        slow = asyncio.create_task(ctx.astep("slow", asyncio.Event().wait))
+        await asyncio.gather(ctx.astep("a", query_later), ctx.astep("b", query_later), ctx.astep("thread", query))
+        slow.cancel()
+        with suppress(asyncio.CancelledError):
+            await slow
+        await ctx.asleep("rest", "1m")
+
+    spans = spans_of(order)
+    steps = [f"order/{name}{inner}" for name in ("a", "b", "thread") for inner in ("", "/query")]
+    assert paths(spans) == sorted(["order", "order", "order/slow", *steps])
+    (slow,) = (each for each in spans if each.name == "slow")
+    assert (slow.status.is_ok, slow.attributes["rota.signal"]) == (True, "CancelledError")
+
+
+def test_each_attempt_of_a_step_has_a_span_with_its_error_without_secrets():
+    errors = [PermissionError("correct horse is wrong")]
+
+    @step(retry=Retry(attempts=2, base=0.01))
+    def log_in() -> None:
+        if errors:
+            raise errors.pop()
+
+    @App("traced").handler
+    def order(ctx: Context, phrase: SecretStr) -> None:
+        ctx.step("log in", log_in)
+
+    spans = spans_of(order, "correct horse")
+    tries = [(each.attributes["rota.step.attempt"], each.status.description) for each in spans if each.name == "log in"]
+    assert tries == [(1, "PermissionError: *** is wrong"), (2, None)]
+    assert not any("correct horse" in each.to_json() for each in spans)
+
+
+def test_a_span_lets_an_immutable_error_pass():
+    @dataclass(frozen=True)
+    class DeclinedError(Exception):
+        card: int
+
+    def pay() -> None:
+        raise DeclinedError(7)
+
+    with (
+        pytest.raises(DeclinedError),
+        tracing.span("order", "shop", None, {}) as attempt,
+        tracing.step_span(attempt, "pay", {}, ()),
+    ):
+        pay()
+
+
+def test_a_step_does_nothing_for_a_trace_that_is_not_recorded(monkeypatch):
+    monkeypatch.delattr(tracing, "step_span")
+
+    @App("traced").handler
+    def order(ctx: Context) -> None:
+        ctx.step("pay", query)
+
+    with tracing.following(PARENT.removesuffix("01") + "00"):
+        assert spans_of(order) == []
