@@ -21,6 +21,7 @@ import rota
 import rota.cli.main  # adds the commands to the app
 import rota.commands
 import rota.testing
+import rota.web
 import typer.main
 from private_parts import PARTS, Part
 from rota.cli.common import EXIT_CODES, app
@@ -307,6 +308,7 @@ SECTIONS: dict[str, tuple[Any, ...]] = {
     "Submit and manage jobs": (rota.Call, rota.Client, rota.AsyncClient, rota.Submission),
     "Use only RabbitMQ": (rota.BrokerClient,),
     "Test with `rota.testing`": (rota.testing.Sandbox,),
+    "Serve a browser with `rota.web`": (rota.web.events,),
     "Run agents with `rota.contrib.pydantic_ai`": (RotaDurability,),
     "Results": VALUES[1:],
     "Errors": ERRORS,

@@ -19,6 +19,7 @@ handlers does not load the client.
 from typing import TYPE_CHECKING as _TYPE_CHECKING
 
 from rota.sched.base import submitter as _submitter
+lazy from rota import web as web
 lazy from rota.sched.apps.app import App as App
 lazy from rota.sched.base.errors import Conflict as Conflict
 lazy from rota.sched.base.errors import NotFound as NotFound
@@ -88,4 +89,4 @@ lazy from rota.workers.running.log_capture import LogHandler as LogHandler
 _submitter.load = lambda: _default
 
 if not _TYPE_CHECKING:  # type checkers cannot compute the list
-    __all__ = sorted(["__version__", *(name for name in globals() if not name.startswith("_") and name != "sched")])  # noqa: PLE0605
+    __all__ = sorted({"__version__", *(name for name in globals() if not name.startswith("_"))} - {"sched", "web"})  # noqa: PLE0605

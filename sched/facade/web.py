@@ -1,31 +1,50 @@
-"""The console as a part of your own ASGI app, such as one of FastAPI or Starlette. It needs the extra `web`.
-
-from rota.web import Console
-
-app.mount("/rota", Console(password=os.environ["CONSOLE_PASSWORD"]))
-"""
+"""Parts for your own ASGI app, such as one of FastAPI or Starlette: a job's stream for a browser, and the console."""
 
 import os
 from dataclasses import replace
+lazy from uuid import UUID
 
-from rota.sched.base import extras
+from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.member.settings import Settings
-
-try:
-    from rota.cli.web import server
-    from rota.cli.web.access import Access, User
-except ImportError as error:
-    raise extras.missing("the console", "web") from error
-
-lazy from rota.cli.web.access import Identify
+lazy from rota.cli.web.access import Access, Identify, User
+lazy from rota.sched.apps.app import App
+lazy from rota.sched.base import extras
+lazy from rota.sched.base.ids import RunKey
+lazy from rota.sched.client.browser_stream import respond
+lazy from rota.sched.member.settings import Settings
+lazy from rota.sched.model.job import JobRef
+lazy from starlette.requests import Request
+lazy from starlette.responses import Response
 lazy from starlette.types import Receive, Scope, Send
 
-__all__ = ["Console", "User"]
+__all__ = ["Console", "User", "events"]
+
+
+async def events(app: App, job: str | UUID | JobRef | RunKey, request: Request) -> Response:
+    """Returns a response of FastAPI or Starlette that sends a job's stream as server-sent events.
+
+    The response continues after the request's `Last-Event-ID`. It ends after 20 seconds, and a browser then reconnects. Your
+    endpoint has to check that its user may read the job.
+
+    Args:
+        app: the app whose store has the job.
+        job: the job's full id, or `ID@TIME` for a run of a schedule. Anything else gets the status 404, also a job key.
+        request: the request of your endpoint.
+
+    Raises:
+        UsageError: `app` or `request` has the wrong type, or no store is set.
+    """
+    if not isinstance(app, App):
+        raise UsageError(f"app is {quoted(app)}: give the rota.App that has the job's handler")
+    if not isinstance(request, Request):
+        raise UsageError(f"request is {quoted(request)}: give the Request of FastAPI or Starlette")
+    return await respond(app.async_client, job.id if isinstance(job, JobRef) else str(job), request)
 
 
 class Console:
     """The console as an ASGI app. It connects at its first request, and needs no lifespan. It belongs to one event loop.
+
+        app.mount("/rota", Console(password=os.environ["CONSOLE_PASSWORD"]))
 
     Args:
         store: the URL of the store. Default: `ROTA_STORE`.
@@ -35,7 +54,7 @@ class Console:
         read_password: the password of readers. Default: `ROTA_WEB_READ_PASSWORD`.
 
     Raises:
-        UsageError: there is no store, or neither `user` nor a password.
+        UsageError: the extra `web` is missing, there is no store, or there is neither `user` nor a password.
     """
 
     def __init__(
@@ -46,6 +65,10 @@ class Console:
         password: str | None = None,
         read_password: str | None = None,
     ) -> None:
+        try:
+            from rota.cli.web import server  # noqa: PLC0415 - `events` does not need the extra
+        except ImportError as error:
+            raise extras.missing("the console", "web") from error
         settings = Settings.from_env(os.environ, store=store, web_password=password, web_read_password=read_password)
         if not settings.store:
             raise UsageError("the console has no store: give its URL, or set ROTA_STORE")

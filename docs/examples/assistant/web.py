@@ -1,13 +1,12 @@
 """The endpoints. They keep no state, so any process can serve any of them."""
 
-import json
-from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Annotated
 
+import rota.web
 from assistant import answer, app
-from fastapi import Body, FastAPI, Header, Request
-from fastapi.responses import FileResponse, JSONResponse, StreamingResponse
+from fastapi import Body, FastAPI, Request, Response
+from fastapi.responses import FileResponse, JSONResponse
 from pydantic import SecretStr
 from rota import NotFound, Refused, UsageError
 
@@ -33,15 +32,8 @@ async def ask(question: Annotated[str, Body()], api_key: Annotated[SecretStr, Bo
 
 
 @api.get("/answers/{job}")
-async def follow(job: str, last_event_id: Annotated[int | None, Header()] = None) -> StreamingResponse:
-    """Sends the job's stream as server-sent events. A browser that reconnects names the last one that it got."""
-    await app.async_client.get(job)  # an unknown job has to fail before the response begins
-
-    async def events() -> AsyncIterator[str]:
-        async for item in app.async_client.stream(job, after=last_event_id):
-            yield f"id: {item.offset}\nevent: {item.kind}\ndata: {json.dumps(item.value)}\n\n"
-
-    return StreamingResponse(events(), media_type="text/event-stream")
+async def follow(job: str, request: Request) -> Response:
+    return await rota.web.events(app, job, request)
 
 
 @api.post("/answers/{job}/decision")

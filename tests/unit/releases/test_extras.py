@@ -9,6 +9,7 @@ from typing import get_args
 
 import pytest
 import rota.cli.web
+import rota.web
 from packaging.requirements import Requirement
 from rota.cli.commands import dev
 from rota.cli.commands import web as console
@@ -109,6 +110,7 @@ def test_an_extra_is_installed_only_with_all_its_packages(extra, monkeypatch):
     ("module", "extra", "use"),
     [
         ("jinja2", "web", console.load_server),
+        ("jinja2", "web", lambda: rota.web.Console("sqlite:///jobs.db")),
         ("prometheus_client", "metrics", lambda: monitor.open_port("127.0.0.1:0", None, dict)),
         ("pymysql", "mysql", lambda: open_store("mysql://127.0.0.1/jobs").link("test")),
         ("pymysql", "mysql", lambda: open_store("mariadb+pymysql://127.0.0.1/jobs").engine("test", 1)),
