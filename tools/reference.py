@@ -25,6 +25,7 @@ import typer.main
 from private_parts import PARTS, Part
 from rota.cli.common import EXIT_CODES, app
 from rota.contrib.pydantic_ai import RotaDurability
+from rota.contrib.pydantic_ai.approvals import approval_id
 from rota.sched.apps.app import ScheduleOptions
 from rota.sched.base.durations import duration_text
 from rota.sched.base.ids import RunKey
@@ -270,6 +271,8 @@ VALUES = (
     PauseResult,
     Triggered,
     rota.Signalled,
+    rota.Approval,
+    rota.Decided,
     rota.StreamItem,
     Cancelled,
     DeadResult,
@@ -307,7 +310,7 @@ SECTIONS: dict[str, tuple[Any, ...]] = {
     "Submit and manage jobs": (rota.Call, rota.Client, rota.AsyncClient, rota.Submission),
     "Use only RabbitMQ": (rota.BrokerClient,),
     "Test with `rota.testing`": (rota.testing.Sandbox,),
-    "Run agents with `rota.contrib.pydantic_ai`": (RotaDurability,),
+    "Run agents with `rota.contrib.pydantic_ai`": (RotaDurability, approval_id),
     "Results": VALUES[1:],
     "Errors": ERRORS,
 }

@@ -37,14 +37,15 @@ def signal(
     words = f"sent signal {name!r} with the value {output.brief(signal_value(value))}"
     if sent.duplicate:
         words = f"already has signal {name!r} with signal key {key!r}"
-    output.report(sent._asdict(), f"{job}: {words}{_if_dead(client, job) or still_paused(client, job)}")
+    output.report(sent._asdict(), f"{job}: {words}{held_up(client, job)}")
 
 
-def _if_dead(client: Client, job: str) -> str:
+def held_up(client: Client, job: str) -> str:
+    """Says why a job does not take its signal yet, if it is dead or paused."""
     with suppress(RotaError):  # the signal itself is stored
         if client.get(job).state == "dead":
             return "; but the run is dead, so only a redrive lets it take the signal"
-    return ""
+    return still_paused(client, job)
 
 
 def signal_value(value: str) -> Any:

@@ -104,6 +104,11 @@ def step_lines(steps: Sequence[Row]) -> Iterator[str]:
             yield from (f"    child {each['job_id']}: {each['state']}" for each in children["listed"])
             if more := children["members"] - len(children["listed"]):
                 yield f"    and {more:,} more, which `rota members` lists"
+        for call in step.get("calls", ()):
+            name = f"approval {call['id']}" if call["id"] else f"call {call['call_id']!r}"
+            fate = f"{call['verdict']} by {call['by']}" if call["by"] else call["verdict"] or "no answer"
+            yield f"    {name} of {call['tool']} {brief(call['args'])}: {fate}"
+        yield from (f"    left aside the signal {reason}" for reason in step.get("left_aside", ()))
 
 
 def signal_lines(view: JobView) -> Iterator[str]:

@@ -9,6 +9,7 @@ from rota.sched.client.base import Base, listing, request
 from rota.sched.client.plans import Plan, named
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.client import lists, trends
+lazy from rota.sched.client.approvals import Approvals
 lazy from rota.sched.client.explain import Reason, explaining
 lazy from rota.sched.client.lists import Listing
 lazy from rota.sched.client.members import Members
@@ -16,6 +17,7 @@ lazy from rota.sched.client.next_ticks import coming_ticks
 lazy from rota.sched.client.show import naming, showing
 lazy from rota.sched.client.wait import waiting
 lazy from rota.sched.handlers.handler import Handler
+lazy from rota.sched.model.approvals import Approval
 lazy from rota.sched.model.filters import JobKeywords, RunKeywords
 lazy from rota.sched.model.job import JobRef
 lazy from rota.sched.model.needs import BatchMember
@@ -168,6 +170,32 @@ class ReadMethods(Base):
             NotFound: the job does not exist. The iterator raises this.
         """
         return Members(target, state, deep=deep)
+
+    @listing
+    def approvals(
+        self,
+        *,
+        job: str | JobRef | None = None,
+        queue: str | None = None,
+        handler: str | None = None,
+        tenant: str | None = None,
+        limit: int | None = None,
+    ) -> Listing[Approval]:
+        """Lists the tool calls of agents that wait for an approval, as `rota approvals` does. It pages like `jobs`.
+
+            for approval in client.approvals():
+                print(approval.job_id, approval.id, approval.tool, approval.args)
+
+        A call leaves the list as soon as it has a decision or its time has run out, and while its run is dead.
+
+        Args:
+            job, queue, handler, tenant: as for `jobs`.
+            limit: list at most this many calls.
+
+        Raises:
+            NotFound: `job` does not exist. The iterator raises this.
+        """
+        return Approvals({"job": named(job), "queue": queue, "handler": handler, "tenant": tenant}, limit)
 
     @request
     def last_runs(self, jobs: Iterable[str | JobRef], limit: int = 20) -> Plan[dict[str, list[RunRow]]]:

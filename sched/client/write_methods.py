@@ -13,6 +13,7 @@ from rota.sched.client.plans import Plan, named
 from rota.sched.model import request as requests
 from rota.sched.timing.schedule import Once, When
 lazy from rota.sched.client.apply import AnyApp, Applied, applying
+lazy from rota.sched.client.approvals import Decision, deciding
 lazy from rota.sched.client.backfill import backfilling
 lazy from rota.sched.client.cancel import cancelling
 lazy from rota.sched.client.members import pausing, pausing_queue
@@ -20,6 +21,7 @@ lazy from rota.sched.client.redrive import Progress, discarding, how_to_redrive,
 lazy from rota.sched.client.retry import retrying
 lazy from rota.sched.client.show import naming
 lazy from rota.sched.handlers.signature import by_name
+lazy from rota.sched.model.approvals import Decided
 lazy from rota.sched.model.backfill import Backfill, Backfilled
 lazy from rota.sched.model.dead import DeadResult
 lazy from rota.sched.model.edits import (
@@ -444,6 +446,42 @@ class WriteMethods(Base):
                 (yield from plans.signalling(send, remedy)) if connection is None else (yield connection, send)
             )
         return sent if key else sent._replace(duplicate=False)
+
+    @request
+    def approve(
+        self, target: str | JobRef, approval: str, *, by: str | None = None, connection: object | None = None
+    ) -> Plan[Decided]:
+        """Approves one call of an agent's tool. The tool runs once all calls of the same turn have an answer.
+
+        A decision is final, and it is safe to repeat it.
+
+        Args:
+            target: the job, in the forms of `get`.
+            approval: the `id` of one of its `approvals`.
+            by: the name to record with the decision. Default: the name of this client.
+            connection: decides in a transaction of yours, as for `signal`. Commit it before the approval's time runs out.
+
+        Raises:
+            NotFound: the job does not exist, or has no such approval.
+            Conflict: the call already has the opposite decision.
+            Refused: the time of the approval has run out, or its job has ended.
+        """
+        given = Decision(approval, approved=True, by=self._by(by))
+        return (yield from deciding(self.store, named(target), given, self.name, connection))
+
+    @request
+    def deny(
+        self,
+        target: str | JobRef,
+        approval: str,
+        reason: str | None = None,
+        *,
+        by: str | None = None,
+        connection: object | None = None,
+    ) -> Plan[Decided]:
+        """Denies one call of an agent's tool. The model gets the `reason` instead of a result. Otherwise it is like `approve`."""
+        given = Decision(approval, approved=False, by=self._by(by), reason=reason)
+        return (yield from deciding(self.store, named(target), given, self.name, connection))
 
     @request
     def redrive(  # noqa: PLR0913 - the fields of the request

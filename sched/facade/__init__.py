@@ -50,6 +50,8 @@ lazy from rota.sched.handlers.exceptions import Snooze as Snooze
 lazy from rota.sched.handlers.exceptions import Suspend as Suspend
 lazy from rota.sched.handlers.steps import step as step
 lazy from rota.sched.handlers.together import Together as Together
+lazy from rota.sched.model.approvals import Approval as Approval
+lazy from rota.sched.model.approvals import Decided as Decided
 lazy from rota.sched.model.backfill import Backfilled as Backfilled
 lazy from rota.sched.model.dead import DeadResult as DeadResult
 lazy from rota.sched.model.edits import Cancelled as Cancelled

@@ -58,7 +58,7 @@ class Step(NamedTuple):
     call_of: in the row of a call, the name of its step.
     error, attempts: the latest error of a call, as masked text, and how often the function has failed. A stored error
         has its data in `result`. A call that has ended without an error was cancelled.
-    checkpoint: the checkpoint of a call.
+    checkpoint: the checkpoint of a call, or the request of a wait for approvals (`approvals.py`).
     call_id, fingerprints: for `ctx.call`, its id on the edges to its children, and their checksums (`children.py`).
     tied: one of these children has a `key` or `needs`, so a repeated call may not start afresh. Only 0.6.0 reads it.
     timed_out: the call's timeout has cancelled children. `until` cannot say that, because a redrive restarts it.

@@ -652,6 +652,13 @@ class Statements(Protocol):
     def steps_of(self, key: RunKey, name: str | None = None) -> Steps[list[Step]]:
         """All steps of a run, or the one with this name."""
 
+    def requests_of(self, runs: Sequence[RunKey]) -> Steps[list[tuple[Any, ...]]]:
+        """The waits of these runs that have a checkpoint, in their order, with the unread signals of those that have not ended.
+
+        A row has the run, the wait's name, begin and end, whether it listens, its checkpoint, and the value of one signal or None.
+        One statement reads both, because a worker moves the signals into the checkpoint.
+        """
+
     # Reads the calls of `ctx.call`.
 
     def calls_of(self, parents: Sequence[str]) -> Steps[list[ChildCall]]:

@@ -184,6 +184,7 @@ class Filter(Selection):
     state: `scheduled` or `paused` for jobs, the state for live runs, the outcome for ended runs.
     jobs: the full ids of several jobs. `limit` then counts for each of them.
     tick: the `scheduled_for` of a run, as `split_run` returns it.
+    asks: only live runs with an open wait for approvals. A store may ignore this field.
     day: a day of history (YYYY-MM-DD, UTC), read page by page, roughly in the order in which runs ended.
     page: read a list without a limit in pages of at most this many rows. The store chooses an order in which no row moves. A store
     that ignores this field returns all rows in one page.
@@ -199,6 +200,7 @@ class Filter(Selection):
     after: str | None = None
     recent: bool = False
     limit: int | None = 50
+    asks: bool = False
 
     @property
     def whole(self) -> bool:
@@ -258,6 +260,8 @@ class JobView:
         a wait, `signals` has the names, `until` its end if it has one, and `signal_name` the signal that has ended it. A result over 2,000 bytes is None.
         A step that has failed has its latest `error` and its `attempts`. It has an `ended_at` once the handler has acted on the error.
         A `ctx.call` has `children`: their number in `members`, their numbers by state in `states`, and a few in `listed`.
+        An agent's wait has `calls`, each with call_id, tool, args, the `id` of its approval if it needs one, and its `verdict` and `by`
+        once it has an answer. `left_aside` has the latest signals that did not fit, with the reasons.
     signals: the latest 100 signals, with signal_name, value, bytes, key, sent_at, sent_by, and the wait that it was `taken_by`.
     order: None unless the job is in the line of an order key. It then has the `order_key`, the id of the `first` job of the line, the
         numbers of jobs `ahead` of it and `behind` it, and its `release_on_dead`. Numbers above 1,000 are estimates.

@@ -30,6 +30,7 @@ nav:
           - docs/guides/fastapi.md
           - docs/guides/flask.md
           - docs/guides/agents.md
+          - docs/guides/approvals.md
           - docs/guides/anywhere.md
           - docs/guides/layout.md
           - docs/guides/files.md

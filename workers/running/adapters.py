@@ -11,9 +11,12 @@ from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.ended_blocks import roll_back
 from rota.workers.runtime.forks import running_loop
 from rota.workers.runtime.run_queue import QUEUE
-lazy from rota.sched.model.policy import Retry
+lazy from rota.sched.model.approvals import Asking
+lazy from rota.sched.model.policy import Duration, Retry
 lazy from rota.workers.attempts.attempt import Attempt
 lazy from rota.workers.commits.connection_pools import Pools
+lazy from rota.workers.steps.step_failures import handled_error
+lazy from rota.workers.steps.step_waits import wait_for
 
 
 class AdaptedRun:
@@ -44,6 +47,13 @@ class AdaptedRun:
     def request[T](self, txn: Transaction[T]) -> T:
         """Runs a transaction of the store, separately from any transaction that the handler has open."""
         return self.pools.run(txn)
+
+    async def await_answers(self, signal: str, timeout: Duration | None, asking: Asking | None) -> Any:  # noqa: ASYNC109 - the store keeps it
+        """Like `ctx.await_for`. With `asking`, it takes signals until each of these calls has an answer, and returns all."""
+        steps = self._ctx._steps  # noqa: SLF001
+        return await run_awaited(
+            wait_for(steps, signal, timeout, ..., None, handled_error(), awaited=True, asking=asking)
+        )
 
     def ends_run(self, error: BaseException) -> bool:
         """Whether no further attempt would follow if the handler raised `error` now."""

@@ -16,6 +16,7 @@ from rota.sched.model.steps import MOST_AWAITED, Step, Wait, check_name
 from rota.sched.store.common.steps import decide
 from rota.workers.attempts.judge_attempt import DETAILS, wait_again
 from rota.workers.steps.call import Call
+lazy from rota.sched.model.approvals import Asking
 lazy from rota.sched.model.policy import Duration
 lazy from rota.sched.store.transaction import Work
 lazy from rota.workers.steps.steps import Steps
@@ -35,6 +36,7 @@ def wait_for(  # noqa: PLR0913, PLR0917 - as `ctx.wait_for`
     handled: BaseException | None,
     *,
     awaited: bool,
+    asking: Asking | None = None,
 ) -> Work[Any]:
     several = isinstance(signal, list | tuple)
     try:
@@ -46,7 +48,7 @@ def wait_for(  # noqa: PLR0913, PLR0917 - as `ctx.wait_for`
             raise UsageError(why)  # noqa: TRY301
     except UsageError as error:
         raise steps.refuse(error) from None
-    outcome = partial(_wait, steps, ... if timeout is None else timeout, "timeout")
+    outcome = partial(_wait, steps, ... if timeout is None else timeout, "timeout", asking=asking)
     own = " or ".join(sorted(names)) if name is None else name
     rename = partial(_former_name, steps) if name is None else None
     step = yield from steps.visit(Call(own, handled, awaited, names), outcome, rename)
@@ -65,7 +67,7 @@ def wait_for(  # noqa: PLR0913, PLR0917 - as `ctx.wait_for`
     return default
 
 
-def _wait(steps: Steps, length: Any, what: str, call: Call) -> Work[Step]:
+def _wait(steps: Steps, length: Any, what: str, call: Call, asking: Asking | None = None) -> Work[Step]:
     """Returns a wait once it has ended. Raises Suspend if the run goes to sleep before."""
     if call.stored and call.stored.call_id:
         raise NoRetry(f"step {call.name!r} is stored as a call of children: give the wait another name")
@@ -76,7 +78,7 @@ def _wait(steps: Steps, length: Any, what: str, call: Call) -> Work[Step]:
     while True:
         yield from call.order.take_turn(call)
         wait = wait._replace(turn=call.turn, over=time.monotonic() >= ends)
-        step: Step = yield from steps.keep(call, decide(steps.store, attempt.run.key, attempt.run.fence, wait))
+        step: Step = yield from steps.keep(call, decide(steps.store, attempt.run.key, attempt.run.fence, wait, asking))
         if step.ended_at is not None:
             attempt.renewed, steps.bytes = time.monotonic(), steps.bytes + len(step.result or "")
             return step

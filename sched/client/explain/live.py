@@ -4,6 +4,7 @@ A run is *held* while it waits in the store for a limit, for an earlier run, or 
 `ready_at` while the run has no message in the broker: from that time on, a scheduler may publish one.
 """
 
+import json
 from collections.abc import Iterator, Sequence
 from typing import Literal, assert_never
 
@@ -174,14 +175,29 @@ def _sleeping(run: Row, status: StatusView, steps: Sequence[Row]) -> list[Findin
             if children["members"] > 1:
                 facts = say("waits_for_children", run=run, wait=wait, left=left, children=children["members"])
             found.append(Finding("waits_for_children", facts, do("list_members", job=run["job_id"], deep=False)))
+        elif "calls" in wait:
+            found += _of_calls(run, wait)
         elif wait["signals"]:
-            remedy = do("signal", run=run, name=wait["signals"][0])
+            remedy = do("signal", run=run, name=wait["signals"][0], value="true")
             found.append(Finding("waits_for_signal", say("waits_for_signal", run=run, wait=wait), remedy))
         elif wait["error"]:
             found.append(Finding("retrying", say("backs_off", run=run, wait=wait)))
         elif wait["until"] > status.now:
             found.append(Finding("sleeping", say("sleeps", run=run, wait=wait)))
     return found or [Finding("sleeping", say("sleeps_or_waits", run=run), do("show", target=run_id(run)))]
+
+
+def _of_calls(run: Row, wait: Row) -> Iterator[Finding]:
+    """One finding for each tool call that has no answer, and one for the latest signal that did not fit."""
+    for call in (call for call in wait["calls"] if call["verdict"] is None):
+        if call["id"]:
+            facts = say("waits_for_approval", run=run, wait=wait, call=call)
+            yield Finding("waits_for_approval", facts, do("approve", job=run["job_id"], approval=call["id"]))
+        else:
+            remedy = do("signal", run=run, name=wait["step_name"], value=json.dumps({"calls": {call["call_id"]: None}}))
+            yield Finding("waits_for_signal", say("waits_for_result", run=run, wait=wait, call=call), remedy)
+    for reason in wait["left_aside"][-1:]:
+        yield Finding("left_aside", say("left_aside", wait=wait, reason=reason), do("show", target=run_id(run)))
 
 
 def _retrying(run: Row, status: StatusView, *, stopped: bool) -> list[Finding]:

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from rota.sched.base.durations import count_text, duration_text, rough_text, seconds_between
 from rota.sched.base.ids import short
+from rota.sched.base.masks import mask_json
 from rota.sched.base.shell import argument, word
 from rota.sched.client.explain.findings import Fact, Finding, run_id
 from rota.sched.model.expect import overdue_text
@@ -44,6 +45,8 @@ CODES = {
     "retrying": "an attempt or a step has failed or snoozed, and waits for its retry",
     "sleeping": "the run is in `ctx.sleep`",
     "waits_for_signal": "the run is in `ctx.wait_for`",
+    "waits_for_approval": "an agent waits for a decision on a call of its tool",
+    "left_aside": "such a wait has got a signal that does not fit, and goes on waiting",
     "waits_for_children": "the run is in `ctx.call` or `ctx.call_all`",
     "woken": "a wait has ended, and the run resumes next, unless a pause holds it up",
     "more_runs": "the job has more live runs than the explanation covers",
@@ -118,7 +121,10 @@ FACTS = {
     "woken_in_pause": "The wait of {run:the} has ended, and it continues after the resume.",
     "waits_for_child": "{run:The} waits for the child of step {wait[step_name]!r}, {wait[until]:until}.",
     "waits_for_children": "{run:The} waits for {left:,} of the {children:,} children of step {wait[step_name]!r}, {wait[until]:until}.",
-    "waits_for_signal": "{run:The} waits for signal {wait[signals]:either}, {wait[until]:until}. The command sends null, which the handler may take as a no. To say yes, add true, or other JSON.",
+    "waits_for_signal": "{run:The} waits for signal {wait[signals]:either}, {wait[until]:until}. The command sends true. If the handler expects another value, write its JSON instead.",
+    "waits_for_approval": "{run:The} waits for the approval of {call[tool]} {call[args]:json}, {wait[until]:until}. The command approves the call. To deny it, write deny instead of approve.",
+    "waits_for_result": "{run:The} waits for the result of {call[tool]} {call[args]:json}, {wait[until]:until}. The command sends null. Write the JSON of the result instead.",
+    "left_aside": "Wait {wait[step_name]!r} has left aside the signal {reason}.",
     "backs_off": "Step {wait[step_name]!r} of {run:the} has failed with {wait[error]}, and backs off {wait[until]:until}.",
     "sleeps": "{run:The} sleeps in step {wait[step_name]!r}, {wait[until]:until}.",
     "sleeps_or_waits": "{run:The} sleeps, or waits for a signal.",
@@ -217,7 +223,8 @@ REMEDIES = {
     "resume_limit": "rota limits resume {cause:limit}",
     "raise_rate": "rota limits set {cause:limit} --rate N/s",
     "raise_running": "rota limits set {cause:limit} --running N",
-    "signal": "rota signal {run:id} {name:argument} VALUE",
+    "signal": "rota signal {run:id} {name:argument} {value:word}",
+    "approve": "rota approve {job} {approval}",
     "retry": "rota retry {target}",
     "cancel": "rota cancel {run:id} --running",
     "trigger": "rota trigger {target}",
@@ -312,6 +319,7 @@ _FORMS: dict[str, Callable[..., str]] = {
     "short": short,
     "word": word,
     "argument": argument,
+    "json": lambda value: mask_json(value, 1000),
     "time": time_text,
     "until": lambda at: f"until {time_text(at)}" if at else "without a timeout",
     "local": _local,

@@ -23,7 +23,9 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import drop_children
 from rota.sched.store.transaction import Steps, Transaction, transaction
 lazy from rota.sched.model.access import Sender
+lazy from rota.sched.model.approvals import Asking
 lazy from rota.sched.model.job import JobRef, NewJob
+lazy from rota.sched.store.common.approvals import approval_waits, collect
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.views import Row
 
@@ -34,13 +36,15 @@ def stored_steps(store: Store, key: RunKey, name: str | None = None) -> Steps[li
 
 
 @transaction(pinned=True)
-def decide(store: Store, key: RunKey, fence: int, wait: Wait) -> Steps[Step | None]:
+def decide(store: Store, key: RunKey, fence: int, wait: Wait, asking: Asking | None = None) -> Steps[Step | None]:
     """Begins a wait, or ends it if a signal has come or its time is over.
 
     Returns None if the attempt that `fence` identifies is no longer the run's current one.
 
     The deadline is stored once, when the wait begins. The signal names are updated on each call, because a deploy may
     change them.
+
+    asking: the wait is for approvals, so it needs an answer for each of these calls, and not just one signal.
     """
     if (now := (yield from store.lock_attempt(key, fence))) is None:
         return None
@@ -50,9 +54,12 @@ def decide(store: Store, key: RunKey, fence: int, wait: Wait) -> Steps[Step | No
         return stored
     step = stored or Step(wait.name, wait.number, now, None, until=until, after_turn=wait.after_turn)
     step = step._replace(signals=wait.signals)
-    if wait.signals and (signal := (yield from store.take_signal(key, step))):
-        step = step._replace(ended_at=now, turn=wait.turn, signal_name=signal[0], result=signal[1])
-    elif wait.over or str(step.until) <= now:
+    over = wait.over or str(step.until) <= now
+    if asking:
+        step = yield from collect(store, key, step, asking, over=over)
+    elif wait.signals and (signal := (yield from store.take_signal(key, step))):
+        step = step._replace(signal_name=signal[0], result=signal[1])
+    if step.signal_name or over:
         step = step._replace(ended_at=now, turn=wait.turn)
     if step != stored:
         yield from store.write_wait(key, step, renews=wait.renews)
@@ -173,4 +180,13 @@ def shown(store: Store, job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[R
             row[name] = row[name] and loads(row[name])
     for row in steps:
         row["until"] = deadline_of(row["until"])
+    yield from _add_requests(store, job_id, [row for row in steps if row["signals"]])
     return steps, signals
+
+
+def _add_requests(store: Store, job_id: str, waits: Sequence[Row]) -> Steps[None]:
+    """Adds `calls` and `left_aside` to the waits for approvals."""
+    rows = {(RunKey(job_id, row["scheduled_for"]), row["step_name"]): row for row in waits}
+    for wait in (yield from approval_waits(store, sorted({run for run, _ in rows}))) if rows else ():
+        if row := rows.get((wait.run, wait.token)):
+            row["calls"], row["left_aside"] = [call.shown for call in wait.request.calls], [*wait.request.left_aside]

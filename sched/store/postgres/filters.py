@@ -38,6 +38,9 @@ _AWAITS = f"""exists (
 
 The recursion mirrors `rota.sched.model.steps.deal`. It runs only for the first wait `s` for that signal.
 """
+ASKS = """(job_id, scheduled_for) in (
+  select job_id, scheduled_for from rota.step where ended_at is null and call_of is null and checkpoint is not null)"""
+"""Whether a run has an open wait for approvals."""
 
 
 def mentions(errors: str = ERRORS) -> str:

@@ -31,6 +31,7 @@ from rota.sched.store.sql.migrate import missing_migrations
 from rota.sched.store.sql.order import heads
 from rota.sched.store.sql.overdue import EXPECTING
 from rota.sched.store.sql.redrive import chosen, passing
+from rota.sched.store.sql.steps import asks
 from rota.sched.store.status import StatusView, member_state, summary
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import COLUMNS, RECENT, Check, Filter, Page, Row, RowKind, causes
@@ -141,6 +142,7 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     where = yield from chosen(c, at, which)
     where += [] if which.tick is None else [c.scheduled_for == which.tick]
     where += [] if which.jobs is None else [(c.id if jobs else c.job_id).in_(which.jobs)]
+    where += [asks(c)] if which.asks else []
     if kind == "schedule":
         where.append(c.recurring)
     if not jobs:

@@ -41,6 +41,7 @@ _CALLS_THAT_ARE_OVER = _CALLS.where(
 )
 _OPEN_WAITS = sa.select(_s.job_id, _s.scheduled_for, _s.signals, _s.until).order_by(_s.number, _s.step_name)
 _OPEN_WAITS = _OPEN_WAITS.where(_s.job_id.in_(KEYS), _s.ended_at.is_(None), _s.signals.is_not(None))
+_HAS_REQUEST = _s.call_of.is_(None), _s.checkpoint.is_not(None)
 _UNREAD = sa.select(_g.job_id, _g.scheduled_for, _g.signal_name, _g.sent_at).order_by(_g.sent_at, _g.signal_key)
 _UNREAD = _UNREAD.where(_g.job_id.in_(KEYS), _g.taken_by.is_(None))
 
@@ -91,6 +92,25 @@ def fallen_asleep(run: Run, end: End, now: str) -> Steps[Run]:
 def steps_of(key: RunKey, name: str | None = None) -> Steps[list[Step]]:
     named = [] if name is None else [_s.step_name == name]
     return list(map(_step, (yield Query(sa.select(t.step).where(t.of_run(t.step, key), *named)))))
+
+
+def requests_of(runs: Sequence[RunKey]) -> Steps[list[tuple[Any, ...]]]:
+    mine = (_g.job_id == _s.job_id) & (sa.func.coalesce(_g.scheduled_for, _s.scheduled_for) == _s.scheduled_for)
+    unread = _g.taken_by.is_(None) & (_g.signal_name == _s.step_name) & (_g.sent_at <= _s.until) & _s.ended_at.is_(None)
+    listens = (_s.ended_at.is_(None) & _s.signals.is_not(None)).label("listens")
+    waits = sa.select(
+        _s.job_id, _s.scheduled_for, _s.step_name, _s.begun_at, _s.until, listens, _s.checkpoint, _g.value
+    )
+    waits = waits.select_from(t.step.outerjoin(t.signal, mine & unread)).where(*_HAS_REQUEST)
+    waits = waits.where(_s.job_id.in_({run.job_id for run in runs}), _s.scheduled_for.in_({at for _, at in runs}))
+    rows = yield Query(waits.order_by(_s.job_id.desc(), _s.scheduled_for.desc(), _s.number, _g.sent_at, _g.signal_key))
+    wanted = {*runs}
+    return [(run, *rest) for job_id, at, *rest in rows if (run := RunKey(job_id, at)) in wanted]
+
+
+def asks(columns: Any) -> sa.ColumnElement[bool]:
+    """Whether a run has an open wait for approvals."""
+    return sa.exists().where(t.of_run(t.step, columns), _s.ended_at.is_(None), *_HAS_REQUEST)
 
 
 def lock_attempt(store: Base, key: RunKey, fence: int) -> Steps[str | None]:

@@ -190,7 +190,7 @@ def run_python(code: str, scope: dict[str, Any], where: str) -> None:
     ],
 )
 def test_every_code_block_runs(page, options, folder, monkeypatch, request):
-    if page.name == "agents.md":
+    if page.name in {"agents.md", "approvals.md"}:
         pytest.importorskip("pydantic_ai")  # `make test-lowest` lacks it
     monkeypatch.setenv("PYTEST_ADDOPTS", f"{options} -p no:hypothesispytest")  # it would import all of Hypothesis
     blocks = list(BLOCK.finditer(page.read_text(encoding="utf-8")))

@@ -108,7 +108,7 @@ def test_a_run_takes_each_step_once_through_a_wait_and_a_sleep(shop):
     job = shop.submit(refund, handler={"retry": Retry(attempts=1, retry_for="1h")}, expires="1h")
     assert (shop.run(), shop.run(DAY), shop.client.get(job).state) == (["sleep"], [], "sleeping")
     (reason,) = (each for each in shop.client.explain(job) if each.code == "waits_for_signal")
-    assert reason.remedy.endswith(" approved VALUE")
+    assert reason.remedy.endswith(" approved true")
     assert [len(list(shop.client.runs(awaits=name))) for name in ("approved", "approve", "d")] == [1, 0, 0]
     assert (shop.client.status().runs["sleeping"], len(list(shop.client.runs(state="retrying")))) == (1, 0)
     with pytest.raises(Refused, match="it is sleeping"):

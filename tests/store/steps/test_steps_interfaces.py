@@ -59,7 +59,7 @@ def asleep(shop):
     return job
 
 
-@pytest.mark.parametrize(("name", "more", "value"), [("go", "null", None), ("-a b'", "-5", -5)])
+@pytest.mark.parametrize(("name", "more", "value"), [("go", "true", True), ("-a b'", "true", True), ("-a", "-5", -5)])
 def test_the_remedy_of_explain_works_when_pasted(shop, said, name, more, value):
     job = shop.submit(lambda ctx: ctx.wait_for(name), handler={"name": "waits"})
     waiter = shop.client.submit(shop.app.handlers["waits"].call(), needs=[job])
@@ -69,7 +69,7 @@ def test_the_remedy_of_explain_works_when_pasted(shop, said, name, more, value):
         for each in (job, waiter)
     )
     assert own == of_waiter
-    assert f"sent signal {name!r}" in said(*shlex.split(own.replace("VALUE", more))[1:])
+    assert f"sent signal {name!r}" in said(*shlex.split(own.replace("true", more))[1:])
     assert (shop.run(), shop.client.wait(job, 0)) == (["succeeded"], value)
 
 

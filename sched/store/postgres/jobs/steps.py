@@ -5,6 +5,7 @@ The trigger `wake_for_signal` wakes a run at the commit of a signal.
 
 import json
 from collections.abc import Sequence
+from typing import Any
 
 from psycopg.types.json import Jsonb
 from rota.sched.base.ids import RunKey
@@ -148,6 +149,15 @@ update rota.signal set taken_by = %(step_name)s where job_id = %(id)s and key = 
   order by sent_at, key limit 1)
 returning signal_name, value::text, key_order
 """
+REQUESTS_OF = f"""
+select s.job_id::text, {tick("s.scheduled_for")}, s.step_name, {tick("s.begun_at")}, {tick("s.until")},
+  s.ended_at is null and s.signals is not null, s.checkpoint, g.value::text
+from unnest(%s::uuid[], %s::timestamptz[]) with ordinality x(id, tick, n)
+join rota.step s on s.job_id = x.id and s.scheduled_for = x.tick and s.call_of is null and s.checkpoint is not null
+left join rota.signal g on {_OPEN_SIGNAL.format("s.job_id", "s.scheduled_for")}
+  and g.signal_name = s.step_name and g.sent_at <= s.until and s.ended_at is null
+order by x.n, s.number, g.sent_at, g.key
+"""
 _TAKEN = "job_id = %(id)s and coalesce(scheduled_for = %(tick)s, true) and taken_by = any(%(names)s)"
 FORGET_STEPS = f"""
 with gone as (delete from rota.step where {_OF_RUN} and step_name = any(%(names)s)),
@@ -211,6 +221,11 @@ def fall_asleep(ends: Sequence[End]) -> Steps[None]:
 def steps_of(key: RunKey, name: str | None = None) -> Steps[list[Step]]:
     rows = yield Query(STEPS if name is None else f"{STEPS} and step_name = %(name)s", {**_run(key), "name": name})
     return list(map(Step._make, rows))
+
+
+def requests_of(runs: Sequence[RunKey]) -> Steps[list[tuple[Any, ...]]]:
+    rows = yield Query(REQUESTS_OF, [text_array(each) for each in zip(*runs, strict=True)])
+    return [(RunKey(job_id, at), *rest) for job_id, at, *rest in rows]
 
 
 def lock_attempt(key: RunKey, fence: int) -> Steps[str | None]:

@@ -21,7 +21,7 @@ from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.limits.find_turns import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines
 from rota.sched.store.postgres.create_history_days import ATTACHED, DAY, TABLES
-from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, parameters
+from rota.sched.store.postgres.filters import ASKS, ERROR_TEXTS, ERRORS, conditions, parameters
 from rota.sched.store.postgres.fragments import (
     ALIVE,
     CANCELLED_FOR,
@@ -448,6 +448,7 @@ def _tests(of: _List, which: Filter) -> str:
     if of.key == "id" and which.state == "waiting":
         own["state"] = f"{job_is_waiting()} and not paused"
     tests = [test for name, test in own.items() if getattr(which, name) is not None]
+    tests += [ASKS] if which.asks else []
     return " and ".join([*conditions(which, of.at, of.key, of.errors), *tests]) or "true"
 
 
