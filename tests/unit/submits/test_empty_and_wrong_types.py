@@ -76,7 +76,7 @@ MEANINGFUL = {
     "{}": "args update.arg set_arg retry meta App.weights exclude last_runs.jobs",
     "0": "max_redrives wait.timeout jitter grace catchup_window base delay seconds duration",
     "False": "backfilled regardless release_on_dead prune inherit_tenant",
-    "'no'": "reason by name key queue tenant handler error cause target runs job awaits from_step order_key",
+    "'no'": "reason by name key queue tenant handler error cause target runs job awaits from_step order_key approval",
 }
 """The odd values that are valid for a parameter. Flags also take False, and optional parameters take None."""
 MEANINGFUL |= {
@@ -120,6 +120,9 @@ REQUESTS = {
     "apply": ({"app": app}, ()),
     "next_ticks": ({"target": "hourly", "count": 3}, ()),
     "signal": ({"target": "once", "name": "go"}, ()),
+    "approvals": ({}, ()),
+    "approve": ({"target": "once", "approval": "a1"}, ()),
+    "deny": ({"target": "once", "approval": "a1"}, ()),
     "backfill": ({"target": "hourly", "start": "2020-01-01", "end": "2020-01-01", "dry_run": True}, ()),
     "cancel": ({"target": "hourly"}, RunKeywords.__annotations__),
     "jobs": ({}, JobKeywords.__annotations__),

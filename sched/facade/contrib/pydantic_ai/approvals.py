@@ -72,10 +72,9 @@ class Waiter(ExternalEventWaiter):
         requests = requests if name in names else None
         answer: JsonValue = await as_step(f"{token}/ask", partial(ask, token), self.retry)
         if answer is None:
+            asking = _asking(token, requests) if requests else None
             try:
-                answer = await AdaptedRun(running()).await_answers(
-                    token, timeout, requests and _asking(token, requests)
-                )
+                answer = await AdaptedRun(running()).await_answers(token, timeout, asking)
             except NoSignal as error:
                 raise durable_exec.ExternalEventError(f"No answer arrived within {timeout}.") from error
         elif requests:  # the next handler gets the rest
