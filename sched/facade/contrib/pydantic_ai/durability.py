@@ -15,7 +15,7 @@ from pydantic_ai.durable_exec import (
 from pydantic_ai.exceptions import FallbackExceptionGroup
 from pydantic_ai.messages import ModelResponse, PartDeltaEvent, PartStartEvent, TextPart, TextPartDelta
 from pydantic_ai.tools import AgentDepsT
-from rota.contrib.pydantic_ai.approvals import Waiter
+from rota.contrib.pydantic_ai.approvals import Waiter, with_approvals
 from rota.contrib.pydantic_ai.names import INSIDE, Runs, running
 from rota.contrib.pydantic_ai.operations import Backend, is_hopeless
 from rota.contrib.pydantic_ai.usage import SpendingModel
@@ -28,8 +28,8 @@ from rota.sched.model.limits import Limit
 from rota.sched.model.limits.cost import check_quota
 from rota.sched.model.policy import Retry
 from rota.workers.running.adapters import AdaptedRun
-lazy from pydantic_ai.agent import EventStreamHandler
-lazy from pydantic_ai.capabilities import WrapModelRequestHandler, WrapRunHandler
+lazy from pydantic_ai.agent import AbstractAgent, EventStreamHandler
+lazy from pydantic_ai.capabilities import AbstractCapability, WrapModelRequestHandler, WrapRunHandler
 lazy from pydantic_ai.models import Model, ModelRequestContext
 
 _REPLAYS = (
@@ -144,6 +144,9 @@ class RotaDurability(BaseDurabilityCapability[AgentDepsT]):
 
     def external_event_waiter(self) -> ExternalEventWaiter:
         return Waiter(self._retry)
+
+    def for_agent(self, agent: AbstractAgent[AgentDepsT, Any]) -> AbstractCapability[AgentDepsT]:
+        return with_approvals(super().for_agent(agent), agent.root_capability)
 
 
 async def _nothing() -> None:
