@@ -520,7 +520,7 @@ class RunContext:
         if self._attempt.step is not None or not self._whole.run.has_steps or self._whole.over:
             return False
         self._steps.read_now()
-        return self._steps.journal.has_gone_on is not None
+        return self._steps.journal.has_gone_on
 
     def emit(self, value: Any) -> None:
         AS_CALLER.get()(self._emit, value)  # so the pool of a step emits for that step
