@@ -8,14 +8,17 @@ turns       the time from the call of `signal` until an async handler has answer
             of all earlier ones
 sleepers    empty jobs a second, the time of `status`, and the time that idle members spend in SQL, without and with --sleepers runs that
             wait for a signal. They are copies of one real run.
+check       the time of `rota check` with --checked runs that wait for a signal, and with a tenth of them
 
 make bench BENCH=steps
 make bench BENCH="steps --only sleepers --sleepers 100000"
 """
 
 import statistics
+import sys
 import time
 from collections.abc import Callable
+from functools import partial
 lazy import argparse
 
 import everyday
@@ -101,17 +104,32 @@ def fall_asleep(bench: Bench, client: Client) -> str:
     return job
 
 
+def add_sleepers(bench: Bench, client: Client, count: int) -> None:
+    """Store copies of a run that waits for a signal."""
+    with fleet(bench, "waits"):
+        fall_asleep(bench, client)
+    columns = {table: bench.value(COLUMNS, table) for table in ("run", "step")}
+    bench.db.execute(COPY_SLEEPER.format(**columns).encode(), [count - 1])
+    bench.db.execute("vacuum analyze rota.run, rota.step")
+    bench.db.execute("checkpoint")
+
+
+def check(options: argparse.Namespace, report: Report) -> None:
+    """Measure the whole command `rota check`."""
+    for count in (options.checked // 10, options.checked):
+        with open_bench(name=NAME) as bench, Client.open(bench.store) as client:
+            add_sleepers(bench, client, count)
+            app = f"{everyday_app.__file__}:app"
+            run = partial(output, [sys.executable, "-P", "-m", "rota.cli", "check", app, "--store", bench.store])
+            report.add("rota check", runs=count, seconds=spread((timed(run) for _ in rounds(options, report)), 2))
+
+
 def sleepers(options: argparse.Namespace, report: Report) -> None:
     """Measure other work without and with sleeping runs."""
     with open_bench(name=NAME) as bench, Client.open(bench.store) as client:
         for count in (0, options.sleepers):
             if count:
-                with fleet(bench, "waits"):
-                    fall_asleep(bench, client)
-                columns = {table: bench.value(COLUMNS, table) for table in ("run", "step")}
-                bench.db.execute(COPY_SLEEPER.format(**columns).encode(), [count - 1])
-                bench.db.execute("vacuum analyze rota.run, rota.step")
-                bench.db.execute("checkpoint")
+                add_sleepers(bench, client, count)
             with fleet(bench, "noop"):
                 before = bench.value(BUSY)
                 time.sleep(IDLE)
@@ -139,7 +157,7 @@ def empty_jobs(bench: Bench, client: Client, jobs: int) -> float:
 
 def main() -> None:
     """Parse the options and measure."""
-    measures = {"steps": steps, "signals": signals, "turns": turns, "sleepers": sleepers}
+    measures = {"steps": steps, "signals": signals, "turns": turns, "sleepers": sleepers, "check": check}
     everything = ",".join(measures)
     options = parse(
         __doc__,
@@ -147,6 +165,7 @@ def main() -> None:
         signals=Size(100, 30, 3, "number of signals"),
         turns=Size(600, 600, 5, "number of messages in a conversation"),
         sleepers=Size(1_000_000, 100_000, 1_000, "number of sleeping runs"),
+        checked=Size(10_000, 10_000, 20, "number of runs that `rota check` resumes"),
         jobs=Size(20_000, 20_000, 400, "number of empty jobs beside them"),
         rounds=Size(3, 1, 1, "number of rounds"),
         minutes=Size(10.0, 10.0, 10.0, "time limit: no round starts that would end later"),

@@ -208,7 +208,7 @@ class Progress:
         self._what = what
         self._bar: Any = None
 
-    def advance(self, done: int, total: int) -> None:
+    def advance(self, done: int, total: int | None) -> None:
         if self._bar is None:
             if not sys.stderr.isatty():  # once the bar is there, rich has put its own stream in that place
                 return

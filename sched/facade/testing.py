@@ -65,6 +65,7 @@ from rota.workers.simulated import Backlog, SimulatedWorker, Trusted
 lazy import sqlalchemy as sa
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.attempts import Begun, Dispatch, End
+lazy from rota.workers.check_deploy import DeployCheck, Misfit
 
 __all__ = ["Ran", "Sandbox"]
 
@@ -336,6 +337,19 @@ class Sandbox:
     def transaction(self) -> AbstractContextManager[sa.Connection]:
         """A transaction in the database of the sandbox, for the tables of your handlers."""
         return self._pools.engine.begin()
+
+    def check(self, app: App | None = None) -> list[Misfit]:
+        """Does what `rota check` does: returns the stored jobs and runs that new code would stop, grouped by handler and cause.
+
+        Each group has a `handler`, a `reason`, a `count`, and the ids of some `examples`.
+
+        Args:
+            app: the new code. Default: the sandbox's app, as the test may have changed it.
+        """
+        if not isinstance(app, App | None):
+            raise UsageError(f"app is {quoted(app)}: give a rota.App")
+        new = together(self.app.apps if app is None else [app.load()])
+        return self._await(DeployCheck(self._own_client, new).run())  # type: ignore[no-any-return]
 
     # Faults.
 

@@ -206,6 +206,11 @@ class Handler[**P, R]:
             self._check_given(args)
             raise
 
+    def check_arguments(self, args: dict[str, Any]) -> None:
+        """Raises what `invoke` would raise for arguments that do not fit, without calling the function."""
+        if self.gets_arguments and not self.hosted:
+            self._check_given(self._arguments.load(args))
+
     def _check_given(self, args: dict[str, Any]) -> None:
         if missing := [name for name in self.schema["required"] if name not in args]:
             why = f"handler {self.name} needs the argument {missing[0]!r}: give it a default, or redrive with new args"

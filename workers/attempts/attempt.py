@@ -145,6 +145,7 @@ class Attempt:
     early_jobs: how many jobs were pending when the handler first read or stored its checkpoint. None until then.
     block: the `ctx.transaction()` that is open.
     lingered: when Rota has failed the attempt, because it had not returned in time after its block. 0 if it has not.
+    is_trial: `rota check` resumes the run up to its last stored call, without any effect (`running/trial_resume.py`).
     crashes: a sandbox loses the worker before the outcome is stored.
     awaited: the handler ends in an event loop of Rota, which can commit an async block.
     closed: set once a hosted task has ended. It is the remedy for a hook that still wants to write.
@@ -198,6 +199,7 @@ class Attempt:
     early_jobs: int | None = None
     lingered: float = 0.0
     crashes: bool = False
+    is_trial: bool = False
     awaited: bool = False
     closed: str | None = None
     joins_block: Callable[[ExitStack], None] | None = None

@@ -446,6 +446,9 @@ class RunContext:
     def _note_effect(self, connection: object) -> None:
         """Notes that the handler is about to change the store. Outside the steps, it thereby acts on the errors of steps."""
         attempt = self._attempt
+        if attempt.is_trial:
+            why = f"the handler makes {OUTSIDE}, which each resume repeats: move it into a step"
+            raise self._steps.refuse(NoRetry(why))
         if attempt.step is not None or attempt.completed or call_handler.IN_HOOK.get():
             return
         if (attempt.lost or attempt.halt or attempt.phase == "raised") and (self._own_steps or attempt.run.has_steps):
@@ -508,7 +511,7 @@ class RunContext:
         spending.check(attempt, limit, amount)
         if pools.forked:
             refuse_if_over(attempt, pools)
-        if AS_CALLER.get()(self._is_replayed):
+        if attempt.is_trial or AS_CALLER.get()(self._is_replayed):
             return
         with TURN:
             pools.spend_writer = pools.spend_writer or spending.SpendWriter(pools)
@@ -523,7 +526,8 @@ class RunContext:
         return self._steps.journal.has_gone_on
 
     def emit(self, value: Any) -> None:
-        AS_CALLER.get()(self._emit, value)  # so the pool of a step emits for that step
+        if not self._whole.is_trial:
+            AS_CALLER.get()(self._emit, value)  # so the pool of a step emits for that step
 
     def _emit(self, value: Any) -> None:
         attempt = self._whole
@@ -570,7 +574,7 @@ class RunContext:
         self._check_in_time()
         if block := attempt.block:  # a rollback has to undo the checkpoint, and after the commit no attempt reads it
             block.replace_checkpoint(text)
-        else:
+        elif not attempt.is_trial:
             refuse_checkpoint_if_pending(attempt)
             if attempt.step is None and (self._own_steps or attempt.run.has_steps):
                 yield from self._steps.before_checkpoint(awaited=awaited)

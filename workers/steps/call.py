@@ -2,7 +2,7 @@
 
 import asyncio
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
@@ -36,6 +36,7 @@ class Call:
     handled: the error of the `except` or `finally` block that makes it.
     signals: None for a step that calls a function.
     children: it is a `ctx.call`, which is otherwise like a sleep.
+    fits: for such a call, raises an error if a row is that of other children.
     stored: its result or wait in the store.
     row: the row that has its checkpoint and its error (`sched/model/steps.py`).
     occurrence: how often the handler has called this name in this attempt.
@@ -51,6 +52,7 @@ class Call:
     signals: Sequence[str] | None = None
     retry: Retry | None = None
     children: bool = False
+    fits: Callable[[Step], object] | None = None
     order: Order = None  # type: ignore[assignment]
     task: Any = None
     stored: Step | None = None

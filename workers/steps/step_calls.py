@@ -78,6 +78,8 @@ def call_all(  # noqa: PLR0913 - as `ctx.call_all`
     except UsageError as error:
         raise steps.refuse(NoRetry(f"step {name!r} cannot begin: {error}")) from None
 
+    call.fits = lambda row: _places(name, row, children, prints, len(json.loads(str(row.fingerprints))))
+
     def outcome(call: Call) -> Work[Step]:
         if call.stored and call.stored.call_id:
             return call.stored

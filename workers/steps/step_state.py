@@ -54,8 +54,6 @@ class StepState:
     """The `TaskOrder` of an async handler."""
     after_hand_over: str | None = None
     """The first step or wait that has begun after the job has replaced itself."""
-    missed: Missed | None = None
-    """Set if the resume has halted because of a stored call."""
 
     def __init__(self, attempt: Attempt, pools: Pools, deadline: float, thread: int) -> None:
         if attempt.handler.hosted:
@@ -121,7 +119,6 @@ class StepState:
         may_work: work outside the steps is still pending. It may only be slow, so it gets more time in the next attempts.
         """
         attempt, error = self.attempt, call and call.handled
-        self.missed = self.missed or (None if attempt.halt else missed)
         cause = missed.cause(call and (call.name if call.name in {OUTSIDE, END} else f"step {call.name!r}"))
         if isinstance(error, Exception) and not (self.failures.is_of_step(error) or isinstance(error, Cancel)):
             if is_passing(error):
@@ -136,7 +133,7 @@ class StepState:
     @property
     def patience(self) -> int:
         """The factor by which a resume waits longer than usual for work outside the steps."""
-        return int(3 ** (min(self.attempt.run.attempt, _PATIENT_ATTEMPTS) - 1))
+        return 1 if self.attempt.is_trial else int(3 ** (min(self.attempt.run.attempt, _PATIENT_ATTEMPTS) - 1))
 
     def refuse_if_late(self) -> None:
         attempt = self.attempt

@@ -4,7 +4,7 @@ import asyncio
 import sys
 import time
 from collections.abc import Callable
-from typing import Any, Literal
+from typing import Any, Literal, NoReturn, cast
 
 from rota.sched.base.errors import Refused, RotaError
 from rota.sched.base.imported import imported
@@ -64,12 +64,16 @@ class Steps(StepState):
             if (outcome := call.outcome) is None:
                 return (yield from call.order.perform(call, self._begin(call, result)))
             yield from call.order.replay(call)
+            value = None if outcome.error is not None else (yield from result(call))
+            if self.attempt.is_trial and not self._replays_besides(call):
+                self._end_trial()
             if outcome.error is not None:
                 self.outcomes.raise_stored(call, outcome)
-            return (yield from result(call))
         except BaseException as error:
             self._note_error(call, error)
             raise
+        else:
+            return cast("T", value)
         finally:
             self.calls.pop(call, None)
             self.changed_at = time.monotonic()
@@ -132,6 +136,8 @@ class Steps(StepState):
     def _begin[T](self, call: Call, result: Callable[[Call], Work[T]]) -> Work[T]:
         """The work of a call that has no outcome yet. With it, the handler goes on after all that it has got."""
         self.refuse_if_late()
+        if self.attempt.is_trial:
+            self._end_trial()
         self._is_further = True
         self.new_number(call)
         if own := call.stored or call.row:  # the resume may have left out the calls before it
@@ -146,6 +152,18 @@ class Steps(StepState):
         if self.cancelled_calls and not (call.stored or call.row):
             yield from stop_children.of_cancelled_calls(self, call)
         return (yield from result(call))
+
+    def _replays_besides(self, call: Call) -> bool:
+        others = (each.outcome for each in self.calls.copy() if each is not call)
+        return bool(self.journal.missed) or any(row and not row.is_cancelled for row in others)
+
+    def _end_trial(self) -> NoReturn:
+        """Ends a trial that has met every stored call."""
+        for call in self.calls.copy():
+            if call.fits and (row := call.stored or call.row) and row.fingerprints:
+                call.fits(row)
+        self.halt(Halt(self.attempt.end("release")))
+        raise Suspend
 
     def _note_error(self, call: Call, error: BaseException) -> None:
         """An error is the outcome of its call, or a cancel, or else ends the attempt."""
@@ -211,7 +229,7 @@ class Steps(StepState):
 
     def _note_checkpoint(self, call: Call, up_to: int) -> Work[None]:
         journal = self.journal
-        if up_to > journal.checkpointed or CHECKPOINTED not in journal.rows:
+        if (up_to > journal.checkpointed or CHECKPOINTED not in journal.rows) and not self.attempt.is_trial:
             note = leaving_out(CHECKPOINTED, max(up_to, journal.checkpointed))
             yield from self.keep(call, self.keeping([note]))
             journal.rows[CHECKPOINTED], journal.checkpointed = note, max(up_to, journal.checkpointed)
@@ -231,7 +249,7 @@ class Steps(StepState):
             has_passed = journal.has_gone_on or (self.attempt.run.cut_off and not self._is_further)
             journal.patches[name] = not has_passed
             note = self.note(journal.seen, patches={name: not has_passed})
-            if self.calls or self.attempt.block:  # a step or block may hold SQLite's lock
+            if self.calls or self.attempt.block or self.attempt.is_trial:  # a step or block may hold SQLite's lock
                 self.outcomes.notes.append(note)
             else:
                 self._now(self.keep(Call(name), self.keeping([note])))

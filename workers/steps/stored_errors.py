@@ -326,10 +326,5 @@ def _copy(path: str, bases: tuple[type, ...], **members: object) -> type:
     )
 
 
-def is_stand_in(error: BaseException) -> bool:
-    """Whether an error's class did not exist when it was rebuilt, so that an `except` for that class misses it."""
-    return not any(_path(each) == _path(type(error)) and not _is_copy(each) for each in type(error).__mro__)
-
-
 def _is_copy(kind: type) -> bool:
     return "_rota_copy" in vars(kind)

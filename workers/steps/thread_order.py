@@ -82,7 +82,7 @@ class ThreadOrder:
 
         One that acts on an error waits all the same, because it might undo what the stored calls have done.
         """
-        if call.handled is not None:
+        if call.handled is not None or self._steps.attempt.is_trial:
             return False
         if call.awaited or not running_loop():
             return self.in_thread(call)
