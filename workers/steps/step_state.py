@@ -118,8 +118,8 @@ class StepState:
 
         may_work: work outside the steps is still pending. It may only be slow, so it gets more time in the next attempts.
         """
-        attempt, error = self.attempt, call and call.handled
-        cause = missed.cause(call and (call.name if call.name in {OUTSIDE, END} else f"step {call.name!r}"))
+        attempt, error, name = self.attempt, call.handled if call else None, call.name if call else None
+        cause = missed.cause(name if name in {None, OUTSIDE, END} else f"step {name!r}")
         if isinstance(error, Exception) and not (self.failures.is_of_step(error) or isinstance(error, Cancel)):
             if is_passing(error):
                 return self.refuse(error)
