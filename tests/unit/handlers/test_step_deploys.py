@@ -5,7 +5,7 @@ from contextlib import suppress
 
 import anyio
 import pytest
-from rota import Context, after
+from rota import Context, Snooze, after
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import failing, outcomes, reason, redrive
@@ -19,31 +19,135 @@ async def race(ctx, winner="quick", loser="slow"):
     tasks[0].cancel()
 
 
-@pytest.mark.parametrize("awaited", [False, True])
-@pytest.mark.parametrize("new", ["xabc", "axbc", "abcx", "bc", "ac", "ab", "", "cba", "cxa"])
-def test_a_deploy_may_add_remove_and_reorder_calls_that_are_alone(start, awaited, new):
-    names, calls = [*"abc"], []
+def flow_of(names, calls, *, awaited):
+    """A handler with a step for each letter in `names`, and a day's sleep for each digit."""
+
+    def work(name):
+        calls.append(name)
+        return name
 
     def flow(ctx: Context):
-        results = [ctx.step(name, lambda name=name: calls.append(name) or name) for name in names]
-        ctx.sleep("first", 60)
-        ctx.sleep("second", 60)
-        return "".join(results)
+        results = [ctx.sleep(name, "1d") if name.isdigit() else ctx.step(name, work, name) for name in names]
+        return "".join(filter(None, results))
 
     async def aflow(ctx: Context):
-        results = [await ctx.astep(name, lambda name=name: calls.append(name) or name) for name in names]
-        await ctx.asleep("first", 60)
-        await ctx.asleep("second", 60)
-        return "".join(results)
+        results = [await (ctx.asleep(name, "1d") if name.isdigit() else ctx.astep(name, work, name)) for name in names]
+        return "".join(filter(None, results))
+
+    return aflow if awaited else flow
+
+
+@pytest.mark.parametrize("awaited", [False, True])
+@pytest.mark.parametrize(("new", "result"), [("cba12", "cba"), ("abc1x2", "abcx")])
+def test_a_deploy_may_reorder_the_stored_calls_and_add_one_below_them(start, awaited, new, result):
+    names, calls = [*"abc12"], []
+    box, job = start(flow_of(names, calls, awaited=awaited))
+    names[:] = new
+    box.advance("3d")
+    assert (outcomes(box), box.client.wait(job, 0)) == (["sleep", "sleep", "succeeded"], result)
+    assert calls == sorted(result)
+
+
+@pytest.mark.parametrize("awaited", [False, True])
+@pytest.mark.parametrize(
+    ("new", "missed", "instead"),
+    [
+        pytest.param("axc1", "b", "step 'x'", id="renamed"),
+        pytest.param("xabc1", "a", "step 'x'", id="added"),
+        pytest.param("ac1", "b", "step '1'", id="removed"),
+        pytest.param("", "a", "its end", id="all removed"),
+    ],
+)
+def test_a_changed_step_stops_the_run_and_the_reason_names_it(start, awaited, new, missed, instead):
+    names, calls = [*"abc1"], []
+    box, job = start(flow_of(names, calls, awaited=awaited))
+    names[:] = new
+    box.advance("2d")
+    assert outcomes(box) == ["sleep", "dead"]
+    assert f"has called step '{missed}' before, but this resume comes to {instead} without it" in reason(box, job)
+    assert redrive(box, job) == "dead"
+    names[:] = "abc1"
+    assert (redrive(box, job), calls) == ("succeeded", [*"abc"])
+
+
+@pytest.mark.parametrize("awaited", [False, True])
+@pytest.mark.parametrize("second", ["yx123", "ay123"])
+def test_a_run_that_is_still_wanted_goes_on_by_name_until_the_next_rename(start, awaited, second):
+    names, calls = [*"ab123"], []
+    box, job = start(flow_of(names, calls, awaited=awaited))
+    names[:] = "ax123"
+    box.advance("25h")
+    assert (redrive(box, job, still_wanted=True), calls) == ("sleep", [*"abx"])
+    box.advance("1d")
+    names[:] = second
+    box.advance("1d")
+    assert (outcomes(box), calls) == (["sleep", "dead", "sleep", "sleep", "dead"], [*"abx"])
+    assert "comes to step 'y' without it" in reason(box, job)
+
+
+@pytest.mark.parametrize("renames", [False, True])
+@pytest.mark.parametrize("first", [0, 1], ids=["before the first step", "after it"])
+@pytest.mark.parametrize("block", [False, True])
+@pytest.mark.parametrize("awaited", [False, True])
+def test_a_resume_owes_only_the_steps_after_the_checkpoint(start, awaited, block, first, renames):
+    names, calls = ["send"], []
+
+    def flow(ctx: Context):
+        for n in range(ctx.last_checkpoint or 0, 3):
+            if n >= first and n != ctx.last_checkpoint:
+                if block:
+                    with ctx.transaction(checkpoint=n):
+                        pass
+                    raise Snooze(1)  # no step may follow a block in the same attempt
+                ctx.checkpoint(n)
+            ctx.step(f"{names[-1]} {n}", calls.append, n)
+            ctx.sleep(f"rest {n}", "1d")
+
+    async def aflow(ctx: Context):
+        for n in range(ctx.last_checkpoint or 0, 3):
+            if n >= first and n != ctx.last_checkpoint:
+                if block:
+                    async with ctx.transaction(checkpoint=n):
+                        pass
+                    raise Snooze(1)
+                await ctx.acheckpoint(n)
+            await ctx.astep(f"{names[-1]} {n}", calls.append, n)
+            await ctx.asleep(f"rest {n}", "1d")
 
     box, job = start(aflow if awaited else flow)
-    names[:] = new
+    box.advance(f"{24 * first + 1}h")
+    names += ["mail"] * renames
+    box.advance("4d")
+    if renames:
+        assert (outcomes(box)[-1], calls) == ("dead", [*range(first + 1)])
+        assert f"has called step 'send {first}' before" in reason(box, job)
+    else:
+        assert ([end for end in outcomes(box) if end != "snooze"], calls) == (["sleep"] * 3 + ["succeeded"], [0, 1, 2])
+
+
+@pytest.mark.parametrize("awaited", [False, True])
+def test_a_removed_patch_stops_no_run_that_has_taken_its_new_path(start, awaited):
+    removed, calls = [], []
+
+    def flow(ctx: Context):
+        if removed or ctx.patched("tax"):
+            ctx.step("tax", calls.append, "tax")
+        ctx.sleep("rest", 60)
+        ctx.step("ship", calls.append, "ship")
+
+    async def aflow(ctx: Context):
+        if removed or ctx.patched("tax"):
+            await ctx.astep("tax", calls.append, "tax")
+        await ctx.asleep("rest", 60)
+        await ctx.astep("ship", calls.append, "ship")
+
+    box, _ = start(aflow if awaited else flow)
+    removed.append(True)
     box.advance("1h")
-    assert (outcomes(box), box.client.wait(job, 0)) == (["sleep", "sleep", "succeeded"], new)
-    assert calls == [*"abc", *"x" * ("x" in new)]
+    assert (outcomes(box), calls) == (["sleep", "succeeded"], ["tax", "ship"])
 
 
-@pytest.mark.parametrize("then", ["redrive", "rollback"])
+@pytest.mark.parametrize("then", ["still wanted", "rollback"])
 @pytest.mark.parametrize("slow", ["a", "b"])
 def test_a_resume_that_misses_a_race_stops_and_names_the_call(start, then, slow):
     names, calls = [*"ab"], []
@@ -64,27 +168,8 @@ def test_a_resume_that_misses_a_race_stops_and_names_the_call(start, then, slow)
     assert ("step 'a'" in reason(box, job), "ctx.patched" in reason(box, job)) == (True, True)
     if then == "rollback":
         names[:] = "ab"
-    assert (redrive(box, job), calls[2:]) == ("succeeded", ["x", "last"] if then == "redrive" else ["last"])
-
-
-def test_a_retry_may_have_a_shorter_list_also_at_later_resumes(start):
-    todo, sent, once = [0, 1, 2], [], failing(KeyError())
-
-    def send(n):
-        n or once()
-        sent.append(n)
-        todo.remove(n)
-
-    async def flow(ctx: Context):
-        ends = await asyncio.gather(*(ctx.astep(f"send {n}", send, n) for n in [*todo]), return_exceptions=True)
-        for error in filter(None, ends):
-            raise error
-        await ctx.asleep("first", 60)
-        await ctx.asleep("second", 60)
-
-    box, _ = start(flow)
-    box.advance("1h")
-    assert (outcomes(box), sorted(sent)) == (["retry", "sleep", "sleep", "succeeded"], [0, 1, 2])
+    assert redrive(box, job, still_wanted=then == "still wanted") == "succeeded"
+    assert calls[2:] == (["last"] if then == "rollback" else ["x", "last"])
 
 
 @pytest.mark.parametrize("awaited", [False, True])
@@ -212,7 +297,7 @@ def test_a_timeout_that_has_rung_rings_again_at_once_after_a_deploy_has_changed_
     assert (outcomes(box), expired) == (["sleep", "succeeded"], [True, True])
 
 
-def test_a_deploy_may_remove_the_step_above_a_timeout_that_has_cancelled_nothing(start):
+def test_a_still_wanted_run_may_lack_the_step_above_a_timeout_that_has_cancelled_nothing(start):
     in_time = []
 
     async def flow(ctx: Context):
@@ -224,12 +309,13 @@ def test_a_deploy_may_remove_the_step_above_a_timeout_that_has_cancelled_nothing
         await approval
         await ctx.asleep("rest", 60)
 
-    box, _ = start(flow)
+    box, job = start(flow)
     box.advance("4d")
-    assert (in_time, outcomes(box)) == ([False] * 3, ["sleep", "sleep", "succeeded"])
+    assert redrive(box, job, still_wanted=True) == "succeeded"
+    assert (in_time, outcomes(box)) == ([False] * 4, ["sleep", "sleep", "dead", "succeeded"])
 
 
-def test_a_deploy_may_add_a_step_above_a_timeout(start):
+def test_a_still_wanted_run_may_gain_a_step_above_a_timeout(start):
     effects = []
 
     async def flow(ctx: Context):
@@ -242,6 +328,7 @@ def test_a_deploy_may_add_a_step_above_a_timeout(start):
             await ctx.astep("refund", effects.append, "refund")
         await ctx.asleep("rest", 60)
 
-    box, _ = start(flow)
+    box, job = start(flow)
     box.advance("1h")
-    assert (effects, outcomes(box)) == (["refund", "added"], ["sleep", "succeeded"])
+    assert (effects, outcomes(box)) == (["refund"], ["sleep", "dead"])
+    assert (redrive(box, job, still_wanted=True), effects) == ("succeeded", ["refund", "added"])

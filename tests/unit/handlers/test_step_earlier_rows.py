@@ -1,4 +1,4 @@
-"""A step whose error a handler has caught under version 0.5 runs again only after a redrive."""
+"""A step whose error a handler has caught under version 0.5 runs again only if the run is still wanted."""
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
@@ -9,7 +9,7 @@ from rota import Context, NoRetry
 from rota.workers.steps import step_parking
 
 from tests.unit.handlers import test_steps
-from tests.unit.handlers.test_steps import outcomes, redrive
+from tests.unit.handlers.test_steps import outcomes
 
 start = test_steps.start
 
@@ -24,7 +24,7 @@ def as_of_0_5(box):
 @pytest.mark.parametrize("retried", [False, True])
 @pytest.mark.parametrize("refunds", [False, True])
 @pytest.mark.parametrize("failing", [[True], [True, False], [True, True]])
-def test_a_caught_error_needs_one_redrive(start, failing, refunds, retried):
+def test_a_caught_error_needs_one_redrive_that_says_still_wanted(start, failing, refunds, retried):
     attempts, shipped = [], []
 
     def ship(n):
@@ -52,7 +52,7 @@ def test_a_caught_error_needs_one_redrive(start, failing, refunds, retried):
     as_of_0_5(box)
     box.advance("1h")
     assert (outcomes(box)[-1], shipped) == ("dead", [])
-    box.client.redrive(job)
+    box.client.redrive(job, still_wanted=True)
     box.advance("1h")
     assert (outcomes(box)[-1], len(shipped)) == ("succeeded", sum(failing))
 
@@ -89,14 +89,9 @@ def test_a_step_that_was_cut_off_beside_others_runs_again(start, monkeypatch, wa
         await asyncio.gather(ctx.astep("cut", int), other())
 
     monkeypatch.setattr(step_parking, "STAY_SECONDS", 0.5)
-    box, job = start(threads if way == "threads" else tasks)
+    box, _ = start(threads if way == "threads" else tasks)
     with box.transaction() as connection:
         connection.execute(sa.text("delete from rota_step where step_name not in ('other', 'rest')"))
     as_of_0_5(box)
     box.advance("1h")
-    if (
-        way == "threads"
-    ):  # a pool may not have come to the stored step yet, so Rota cannot tell this from a caught error
-        assert outcomes(box)[-1] == "dead"
-        redrive(box, job)
     assert outcomes(box)[-1] == "succeeded"

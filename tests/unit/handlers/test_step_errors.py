@@ -87,8 +87,8 @@ def test_the_steps_beside_a_step_do_not_renew_its_attempts_but_a_redrive_does(st
     ship = failing(*[KeyError()] * 9)
 
     async def flow(ctx: Context):
-        beside = ctx.astep(f"beside {len(ship.calls)}", after_a_while, 1)
-        await asyncio.gather(ctx.astep("ship", step(retry=Retry(attempts=2, base=60))(ship)), beside)
+        beside = [ctx.astep(f"beside {n}", after_a_while, 1) for n in range(len(ship.calls) + 1)]
+        await asyncio.gather(ctx.astep("ship", step(retry=Retry(attempts=2, base=60))(ship)), *beside)
 
     box, job = start(flow)
     box.advance("1d")
@@ -702,7 +702,7 @@ def test_a_handler_does_not_take_another_path_for_a_class_that_is_created_on_dem
     box, job = start(flow)
     kinds[0].__qualname__ = "of another process"
     box.advance("1h")
-    assert "step 'rest' after an error whose class cannot be imported" in reason(box, job)
+    assert "has called step 'rest' before, but this resume comes to its end" in reason(box, job)
 
 
 def test_a_retry_keeps_a_semaphore_of_one_between_two_steps(start):
@@ -888,20 +888,6 @@ def test_the_loops_of_a_sync_handler_replay_races_and_timeouts(start, way):
     box, _ = start(flow)
     box.advance("1h")
     assert (outcomes(box), seen, len(calls)) == (["sleep", "succeeded"], ["other"] * 4, 2)
-
-
-def test_a_deploy_may_remove_a_step_after_a_pool_whose_results_the_handler_has_read(start):
-    calls = []
-
-    def flow(ctx: Context):
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(lambda name: ctx.step(name, int), "abc"))
-        calls or ctx.step("removed", calls.append, 1)
-        ctx.sleep("rest", 60)
-
-    box, _ = start(flow)
-    box.advance("1h")
-    assert outcomes(box) == ["sleep", "succeeded"]
 
 
 def test_the_loops_of_sync_handlers_do_not_share_the_connections_of_the_workers_loop(start, monkeypatch):

@@ -13,6 +13,15 @@ from tests.unit.handlers.test_steps import failing, other, outcomes, reason, red
 start = test_steps.start
 
 
+def write(connection):
+    connection.exec_driver_sql("create table shipped (n integer)")
+
+
+def is_written(box):
+    with box.transaction() as connection:
+        return sa.inspect(connection).has_table("shipped")
+
+
 def undo_by_a_child(ctx, _):
     ctx.call("undo", other(ctx))
 
@@ -62,22 +71,21 @@ def test_neither_a_resume_nor_a_plain_redrive_ships_an_undone_order(start, undo,
         if last == "step":
             ctx.step("ship", shipped.append, 1)
         elif last == "transaction":
-            with ctx.transaction():
-                shipped.append(1)
+            with ctx.transaction() as connection:
+                write(connection)
 
     box, job = start(flow)
     for _ in range(2):
         box.advance("1h")
-        assert (outcomes(box)[-1], shipped) == ("dead", [])
-        assert "submit a new job" in reason(box, job)
+        assert (outcomes(box)[-1], shipped, is_written(box)) == ("dead", [], False)
+        assert "check what the" in reason(box, job).lower()
         assert box.client.explain(job)[0].remedy.startswith("rota show ")
         box.client.redrive(job)
     box.run_due()
-    assert "KeyError: 'blip'" in reason(box, job)
-    assert reason(box, job).endswith("--from-step=undo")
+    assert "has called step 'undo' before" in reason(box, job)
     box.client.redrive(job, from_step="undo", still_wanted=True)
     box.advance("1h")
-    assert outcomes(box)[-1] == "succeeded"
+    assert (outcomes(box)[-1], is_written(box)) == ("succeeded", last == "transaction")
 
 
 @pytest.mark.parametrize("way", ["await", "gather", "group", "shield", "wait"])
@@ -134,11 +142,12 @@ def test_an_error_that_comes_again_lets_the_undoing_and_its_siblings_go_on(start
 
         with ThreadPoolExecutor() as pool:
             undone = pool.submit(slow)
-            ctx.step(next(names), int)
+            once()  # so the retry comes to a new step before the thread comes to its stored one
+            ctx.step("send", int)
             undone.result()
         ctx.sleep("rest", 60)
 
-    names = iter("abc")
+    once = failing(OSError())
     box, _ = start(with_threads if threads else with_tasks)
     box.advance("1h")
     assert outcomes(box)[-1] == "succeeded"
@@ -167,17 +176,15 @@ def test_the_retry_of_another_error_does_not_ship_a_refunded_order(start, way, l
             return ctx.step("ship", shipped.append, 1)
         if last in {"follow", "result"}:
             return ctx.follow(other(ctx)) and None if last == "follow" else "shipped"
-        with ctx.transaction(checkpoint=1) if last == "portion" else ctx.transaction():
-            return shipped.append(1)
+        with ctx.transaction(checkpoint=1) if last == "portion" else ctx.transaction() as connection:
+            return write(connection)
 
     box, job = start(flow)
     if way == "redrive":
         box.client.redrive(job)
     box.advance("1h")
-    assert (outcomes(box)[-2:], shipped) == (["retry", "dead"], [])
-    assert reason(box, job).endswith("--from-step=refund")
-    box.client.redrive(job)
-    assert box.client.get(job).runs[0]["policy"]["outcomes"]
+    assert (outcomes(box)[-2:], shipped, is_written(box)) == (["retry", "dead"], [], False)
+    assert "has called step 'refund' before" in reason(box, job)
 
 
 @pytest.mark.parametrize("then", ["sleep", "failed step"])
@@ -195,8 +202,8 @@ def test_a_run_stops_if_a_step_has_removed_the_error_of_its_block(start, then):
     box, job = start(flow)
     box.advance("1h")
     assert outcomes(box) == ["sleep" if then == "sleep" else "retry", "dead"]
-    assert reason(box, job).endswith("--from-step=create")
-    assert redrive(box, job, from_step="create", still_wanted=True) == "succeeded"
+    assert "has called step 'create' before" in reason(box, job)
+    assert redrive(box, job, still_wanted=True) == "succeeded"
 
 
 @pytest.mark.parametrize("how", [{}, {"checkpoint": 1}])
@@ -207,30 +214,13 @@ def test_a_failed_transaction_may_fail_again_after_its_undoing_but_not_commit(st
     def flow(ctx: Context):
         try:
             with ctx.transaction(**how) as connection:
-                connection.exec_driver_sql("create table shipped (n integer)")
+                write(connection)
                 ship()
         except ValueError:
             ctx.call("refund", other(ctx))
 
     box, _ = start(flow)
-    with box.transaction() as connection:
-        committed = sa.inspect(connection).has_table("shipped")
-    assert (outcomes(box), committed) == (["sleep", end], False)
-
-
-def test_a_loop_may_sleep_until_an_error_is_gone(start):
-    read = failing(KeyError())
-
-    def flow(ctx: Context):
-        try:
-            read()
-        except KeyError:
-            ctx.sleep("rest", 60)
-        ctx.step("next", int)
-
-    box, _ = start(flow)
-    box.advance("1h")
-    assert outcomes(box) == ["sleep", "succeeded"]
+    assert (outcomes(box), is_written(box)) == (["sleep", end], False)
 
 
 @pytest.mark.parametrize("in_fallback", [False, True])
@@ -297,26 +287,6 @@ def test_a_step_of_an_undoing_keeps_its_retries_in_a_task_group(start):
     assert outcomes(box) == ["retry", "succeeded"]
 
 
-def test_a_deploy_may_add_steps_above_an_undoing_and_inside_it(start):
-    added = []
-
-    def flow(ctx: Context):
-        for name in added[:1]:
-            ctx.step(name, int)
-        ctx.step("charge", int)
-        try:
-            int("x")
-        except ValueError:
-            for name in (*added[1:], "undo"):
-                ctx.step(name, int)
-            ctx.sleep("rest", 60)
-
-    box, _ = start(flow)
-    added += ["above", "inside"]
-    box.advance("1h")
-    assert outcomes(box) == ["sleep", "succeeded"]
-
-
 @pytest.mark.parametrize("awaited", [False, True])
 @pytest.mark.parametrize(("errors", "end"), [(1, "succeeded"), (3, "dead")])
 def test_an_error_that_first_comes_at_a_resume_does_not_refund_a_shipped_order(start, awaited, errors, end):
@@ -341,7 +311,7 @@ def test_an_error_that_first_comes_at_a_resume_does_not_refund_a_shipped_order(s
     box, job = start(aflow if awaited else flow)
     box.advance("1h")
     assert (outcomes(box)[:2], outcomes(box)[-1], refunds) == (["sleep", "retry"], end, [])
-    assert end == "succeeded" or "already gone on to step 'ship'" in reason(box, job)
+    assert end == "succeeded" or "has called step 'ship' before" in reason(box, job)
 
 
 @pytest.mark.parametrize("way", ["ctx", "call", "connection"])

@@ -97,8 +97,8 @@ def test_the_first_call_and_later_attempts_get_the_same_value(start):
     assert seen == [repr([price(), pair()])] * 2
 
 
-def test_a_deploy_may_add_remove_and_reorder_steps_but_not_change_the_type_of_one(start):
-    calls, names = [], ["a", "b", "gone"]
+def test_a_deploy_may_reorder_steps_but_not_change_the_type_of_one(start):
+    calls, changed, names = [], [], ["a", "b"]
 
     def number() -> int:
         return 1
@@ -110,15 +110,15 @@ def test_a_deploy_may_add_remove_and_reorder_steps_but_not_change_the_type_of_on
         for name in names:
             ctx.step(name, calls.append, name)
         ctx.sleep("first", "1d")
-        ctx.step("typed", text if "changed" in names else number)
+        ctx.step("typed", text if changed else number)
         ctx.sleep("second", "1d")
 
     box, job = start(flow)
-    names[:] = ["new", "b", "a"]
+    names[:] = ["b", "a"]
     box.advance("25h")
-    names.append("changed")
+    changed.append(True)
     box.advance("26h")  # the run first waits an hour for a newer worker
-    assert calls == ["a", "b", "gone", "new", "changed"]
+    assert calls == ["a", "b"]
     assert "step 'typed' does not fit the return annotation" in box.client.get(job).dead[0]["reason"]
 
 
@@ -469,14 +469,13 @@ def test_a_length_that_has_passed_counts_as_zero(start):
         (["b"], ["b", 1]),
         ("b", 1),
         ("a", "now waits only for"),
-        (["b", "c"], "name='a or b'"),
     ],
 )
-def test_a_wait_keeps_its_outcome_if_a_deploy_changes_its_signals(start, later, seen):
+def test_a_named_wait_keeps_its_outcome_if_a_deploy_changes_its_signals(start, later, seen):
     signals = [["a", "b"]]
 
     def flow(ctx: Context):
-        got = ctx.wait_for(signals[-1])
+        got = ctx.wait_for(signals[-1], name="answer")
         ctx.sleep("rest", "1d")
         return list(got) if isinstance(got, tuple) else got
 
@@ -511,8 +510,10 @@ def test_a_stopping_worker_hands_over_between_two_steps(start):
 
     def flow(ctx: Context):
         ctx._pools.stopping = lambda: calls == [0]
+        if calls:
+            calls.append("resumed")
         for n in range(2):
-            ctx.step(str(n), calls.append, n) if calls != [0] or n else calls.append("resumed")
+            ctx.step(str(n), calls.append, n)
 
     box, _ = start(flow)
     assert (outcomes(box), calls) == (["release", "succeeded"], [0, "resumed", 1])
@@ -605,12 +606,6 @@ async def late_timer(ctx, deployed):
     return bool((await asyncio.wait([task], timeout=0.01))[0]), await ctx.astep("after", int), await task
 
 
-async def added_step(ctx, deployed):
-    if deployed:
-        await ctx.astep("added", int)
-    return await late_timer(ctx, deployed)
-
-
 async def beside_a_listener(ctx, deployed):
     listener = asyncio.create_task(ctx.await_for("abort"))
     for n in range(2):
@@ -661,7 +656,6 @@ def any_loop(request, monkeypatch):
     "race",
     [
         late_timer,
-        added_step,
         beside_a_listener,
         timeout_in_a_sleep,
         timeout_of_an_event,
