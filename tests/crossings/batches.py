@@ -307,5 +307,6 @@ class JobsWaitForTheirMembers(Promise):
         counts = reason and re.search(r"waits for (\d+) of (\d+) job", reason.text)
         expect(counts and len(least) <= int(counts[2]) <= len(most), said)
         expect(sum(m.alive for m in least) <= int(counts[1]) - len(dead) <= sum(m.alive for m in most), said)
-        asks = len(dead) == 1 and dead[0].may_be_undone and reason.remedy.startswith("rota show ")
+        asks = len(dead) == 1 and (dead[0].may_be_undone or self.model.flow(dead[0].run()).stopped)
+        asks = asks and reason.remedy.startswith("rota show ")
         expect(len(dead) != 1 or asks or reason.remedy == f"rota redrive {dead[0].id}", said)

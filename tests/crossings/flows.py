@@ -12,7 +12,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from rota import Conflict, NotFound, Refused
+from rota import Conflict, NoRetry, NotFound, Refused
 from rota.sched.base.errors import Superseded
 from rota.sched.handlers.exceptions import Suspend
 
@@ -24,6 +24,8 @@ from tests.crossings.steps_of_operators import cancel_members, pause, revive
 from tests.crossings.world import INSTANT, Promise
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rota import Context
     from rota.sched.model.attempts import End
     from rota.workers.attempts.attempt import Attempt
@@ -56,9 +58,25 @@ def play(world: World, attempt: Open) -> None:
     """Plays the next part of a script, and compares what it returns with the model."""
     world.tick()
     part = attempt.script[0]
-    (_do if isinstance(part, Do) else _wait)(world, attempt, part)
-    if not attempt.attempt.asleep:
+    _try(world, attempt, part, _do if isinstance(part, Do) else _wait)
+    if not attempt.attempt.halt:
         attempt.script.pop(0)
+
+
+def _try(world: World, attempt: Open, part: Do | Wait, call: Callable[..., None]) -> None:
+    """Makes a call. One without an outcome stops the run if another version has made calls that this attempt has not met."""
+    run = attempt.message.run
+    flow = world.model.flow(run)
+    attempt.met.add(part.name)
+    is_new = part.name not in flow.steps or flow.steps[part.name].value is Suspend
+    unmet = flow.steps.keys() - attempt.met
+    try:
+        call(world, attempt, part)
+    except NoRetry as error:
+        world.say(f"  {run} stops at {part.name}")
+        expect(is_new and (unmet or flow.failed - attempt.met), f"{run} may go on to {part.name}, but: {error}")
+    else:
+        expect(flow.by_name or not (is_new and unmet), f"{run} has begun {part.name} without {sorted(unmet)}")
 
 
 def _do(world: World, attempt: Open, part: Do) -> None:
@@ -73,7 +91,7 @@ def _do(world: World, attempt: Open, part: Do) -> None:
 
 def _wait(world: World, attempt: Open, part: Wait) -> None:
     run, now = attempt.message.run, world.now
-    flow = world.model.flow(run)
+    flow, got = world.model.flow(run), _call(attempt.ctx, part)
     until = NEVER if part.seconds is None else now + timedelta(seconds=part.seconds)
     wait = flow.steps.setdefault(part.name, Stored(Suspend, until))
     if wait.value is Suspend:
@@ -84,7 +102,6 @@ def _wait(world: World, attempt: Open, part: Wait) -> None:
             wait.value = LATE
         if wait.value is not Suspend:
             flow.renewed, run.losses, run.job.expires = True, 0, None
-    got = _call(attempt.ctx, part)
     world.say(f"  wait {part.name} of {run} gives {got}")
     expect(got == wait.value, f"wait {part.name} of {run} ends at {wait.until}, and has to give {wait.value}")
 
@@ -101,7 +118,7 @@ def _call(ctx: Context, part: Wait) -> Any:
 
 
 def _playing(world: World) -> list[Open]:
-    return [each for each in world.attempts if each.script and not each.attempt.asleep]
+    return [each for each in world.attempts if each.script and not each.attempt.halt]
 
 
 def _runs(world: World, *states: str) -> list[Run]:
@@ -141,19 +158,25 @@ def fail_in_step(world: World, dice: Dice) -> None:
     attempt = dice.one(each for each in doing if each.script[0].name not in flow(each.message.run).steps)
     part, error = attempt.script[0], ValueError()
     world.say(f"step {part.name} of {attempt.message.run} fails")
-    with suppress(ValueError):
-        attempt.ctx.step(part.name, _effect, attempt.ctx, part, next(world.model.numbers), error)
-        expect(False, "the step has returned, although its function has failed")
+
+    def fail(*_: object) -> None:
+        with suppress(ValueError):
+            attempt.ctx.step(part.name, _effect, attempt.ctx, part, next(world.model.numbers), error)
+            expect(False, "the step has returned, although its function has failed")
+        flow(attempt.message.run).failed.add(part.name)
+
+    _try(world, attempt, part, fail)
     world.end(attempt, error)
 
 
 @step(3, always=True, since=TRIP)
 def haunt(world: World, dice: Dice) -> None:
     """A worker that counts as dead has only been frozen. Its handler goes on, and must store nothing and take no signal."""
-    attempt = dice.one(each for each in world.lost if each.script and not each.attempt.asleep)
+    attempt = dice.one(each for each in world.lost if each.script and not each.attempt.halt)
     world.lost.remove(attempt)
     world.say(f"a lost attempt of {attempt.message.run} goes on")
-    with suppress(Superseded):
+    stored = world.model.flow(attempt.message.run)
+    with suppress(Superseded, *([NoRetry] if (stored.steps.keys() | stored.failed) - attempt.met else [])):
         if dice.chance(0.5):
             attempt.ctx.step("haunt", _effect, attempt.ctx, Do("haunt", dice.chance(0.5)), next(world.model.numbers))
         else:
@@ -305,7 +328,7 @@ class StepsTakeEffectOnce(Promise):
 
     def began(self, run: Run, attempt: Attempt) -> None:
         flow = self.model.flow(run)
-        flow.renewed, flow.asleep = flow.asleep is not None, None
+        flow.renewed, flow.asleep, flow.stopped = flow.asleep is not None, None, False
 
     def returning(self, attempt: Open) -> None:
         while attempt in _playing(self.world):

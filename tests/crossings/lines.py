@@ -68,7 +68,7 @@ def unblock(world: World, dice: Dice) -> None:
     world.say(f"explain says of {job}: {reasons[0].remedy}")
     _, verb, target = reasons[0].remedy.split()
     refused = first.replaced or (holder is not first and holder.alive and first not in model.ahead(holder))
-    verb = "redrive" if verb == "show" and first.may_be_undone else verb
+    verb = "redrive" if verb == "show" and (first.may_be_undone or model.flow(run).stopped) else verb
     expect(verb in ({"discard"} if refused else {"redrive", "discard"} if first.doubtful else {"redrive"}), said)
     if verb == "discard":
         discard(world, run, target)

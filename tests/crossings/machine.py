@@ -28,6 +28,7 @@ from tests.crossings.world import World
 
 if TYPE_CHECKING:
     from tests.crossings.dice import Step
+    from tests.crossings.model import Run
 
 STEPS = 120
 """The number of steps of a seed."""
@@ -95,15 +96,20 @@ def _clear_the_way(world: World, apps: list[str]) -> None:
         world.client.resume_queue(model.paused_queues.pop())
     for scope in [scope for scope, until in model.pauses.items() if until > world.now + timedelta(days=1)]:
         steps_of_operators.end_pause(world, scope)
-    for run in model.runs("dead"):
-        if run.job.blocks or any(job.alive and run.job in job.needs for job in model.jobs.values()):
+    _clear_dead(world, model.runs("dead"))
+
+
+def _clear_dead(world: World, dead: list[Run]) -> None:
+    """Redrives or discards the dead runs for which others wait."""
+    for run in dead:
+        if run.job.blocks or any(job.alive and run.job in job.needs for job in world.model.jobs.values()):
             stays_out = run.job.key or run.job.doubtful
             stays_out = stays_out or (run.job.blocks and run.job.replaced)
             (batches.discard if stays_out else steps_of_operators.revive)(world, run)
 
 
 def _run_the_rest(world: World) -> None:
-    """Every run that is alive has to succeed. Under the tightest limit, one of them starts in each round."""
+    """Every run that is alive has to succeed, or to stop after a deploy. Under the tightest limit, one of them starts in each round."""
     left = world.model.runs("pending")
     rounds = 2 * len(left) + 5 + len(list(world.client.runs()))  # the model does not know held ticks
     stalled = False
@@ -123,5 +129,6 @@ def _run_the_rest(world: World) -> None:
         stalled = not world.attempts
         for attempt in list(world.attempts):
             world.end(attempt, None)
+        _clear_dead(world, [run for run in world.model.runs("dead") if world.model.flow(run).stopped])
         left = [run for run in left if run.alive]
     expect(not left, f"these runs never start: {[*map(str, left)]}")

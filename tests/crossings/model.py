@@ -221,12 +221,18 @@ class Flow:
 
     asleep: the wait that has ended the latest attempt, until the next one begins.
     renewed: the current attempt follows a sleep, or has stored a step.
+    failed: the steps that have ever raised an error.
+    stopped: the latest attempt has not met a stored call.
+    by_name: the run was still wanted after such a stop.
     """
 
     steps: dict[str, Stored] = field(default_factory=dict)
     signals: list[Signal] = field(default_factory=list)
     asleep: Stored | None = None
     renewed: bool = False
+    failed: set[str] = field(default_factory=set)
+    stopped: bool = False
+    by_name: bool = False
 
     def signal_for(self, wait: Stored) -> Signal | None:
         fitting = (each for each in self.signals if each.name in wait.signals and each.sent <= wait.until)

@@ -179,7 +179,9 @@ def revive_kept_out(world: World, run: Run, target: str | None = None) -> None:
     job, holder = run.job, world.model.holders[run.job.key]
     world.say(f"redrive {run}, whose key {holder} has")
     in_front = job in world.model.ahead(holder)  # their order key keeps the two apart, so the holder keeps the key
-    if not world.client.redrive(target or job.id, still_wanted=job.may_be_undone):
+    flow = world.model.flow(run)
+    flow.by_name |= flow.stopped
+    if not world.client.redrive(target or job.id, still_wanted=flow.stopped or job.may_be_undone):
         expect(holder.alive and not in_front, f"{job} stays dead, although {holder} has ended or is behind it")
         return
     expect(in_front or not holder.alive, f"{job} is alive again, next to {holder}")
@@ -194,10 +196,12 @@ def revive_kept_out(world: World, run: Run, target: str | None = None) -> None:
 
 def revive(world: World, run: Run, from_step: str | None = None, target: str | None = None) -> None:
     world.say(f"redrive {run}" + (f" from step {from_step}" if from_step else ""))
+    flow = world.model.flow(run)
+    flow.by_name |= flow.stopped
     world.client.redrive(
         target or run.job.id + (run.tick and f"@{run.tick}"),
         from_step=from_step,
-        still_wanted=bool(from_step) or run.job.may_be_undone,
+        still_wanted=bool(from_step) or flow.stopped or run.job.may_be_undone,
     )
     if run.job.replaced:
         return

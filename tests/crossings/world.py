@@ -88,6 +88,7 @@ class Open:
     message: Message
     ctx: RunContext
     script: list[Do | Wait]
+    met: set[str]
 
 
 @dataclass(eq=False)
@@ -231,7 +232,7 @@ class World:
         self.tell("began", run, attempt)
         run.state = "running"
         ctx = RunContext(attempt, self.place.pools, Trusted())
-        self.attempts.append(Open(worker, attempt, message, ctx, script(worker.app)))
+        self.attempts.append(Open(worker, attempt, message, ctx, script(worker.app), set()))
         try:
             copy_context().run(ctx.invoke)
         except Exception as error:  # noqa: BLE001 - `judge` decides
@@ -242,7 +243,10 @@ class World:
         """Ends an attempt with success, or with an error that the machine has `wanted` or not. A suspended one falls asleep."""
         if error is None:
             self.tell("returning", attempt)
-        error = Suspend() if attempt.attempt.asleep else error
+        if attempt.attempt.asleep:
+            error = Suspend()
+        elif halt := attempt.attempt.halt:
+            error, wanted, self.model.flow(attempt.message.run).stopped = halt.error, True, True
         self.tick()
         run, end = attempt.message.run, attempt.worker.end(attempt.attempt, None, error, defers=True)
         self.attempts.remove(attempt)

@@ -151,7 +151,7 @@ def test_atomic_commits_nothing_in_a_resume_that_has_skipped_the_undoing(shop):
     shop.start("worker")
     with (
         Client.open(shop.store) as client,
-        pytest.raises(RunFailed, match=r"has begun step 'refund' .* but does not do so"),
+        pytest.raises(RunFailed, match=r"has called step 'refund' before, but this resume"),
     ):
         client.wait(client.submit(Call("refund_or_order", {}, "shop")), BOUND)
     assert shop.db.execute("select id from django_shop_order").fetchall() == []

@@ -1077,8 +1077,7 @@ def test_the_earlier_of_a_child_and_a_sleep_wins_however_late_the_parent_resumes
 
 
 @on_two
-@pytest.mark.parametrize("failed", [True, False])
-def test_a_step_whose_error_the_last_release_has_not_stored_needs_a_redrive(shop, failed):
+def test_a_run_without_stored_turns_leaves_its_path_only_if_it_is_still_wanted(shop):
     def flow(ctx: Context):
         if shop.calls:
             ctx.step("card", shop.calls.append, "card")
@@ -1089,11 +1088,10 @@ def test_a_step_whose_error_the_last_release_has_not_stored_needs_a_redrive(shop
     job = shop.submit(flow)
     settle(shop)
     table = "rota.step" if shop.place.url.startswith("postgres") else "rota_step"
-    shop.place.sql(f"update {table} set turn = null, after_turn = null, number = number + {int(failed)}")
-    if failed:
-        assert (settle(shop, 61), shop.calls) == (["dead"], ["invoice"])
-        assert "a step before step 'invoice' has failed" in death(shop, job)
-        shop.client.redrive(job)
+    shop.place.sql(f"update {table} set turn = null, after_turn = null, number = number + 1")
+    assert (settle(shop, 61), shop.calls) == (["dead"], ["invoice"])
+    assert "has called step 'invoice' before" in death(shop, job)
+    shop.client.redrive(job, still_wanted=True)
     assert (settle(shop, 61), shop.calls) == (["succeeded"], ["invoice", "card"])
 
 

@@ -215,10 +215,8 @@ def test_a_refund_in_a_transaction_counts(shop, day, block, where):
 
 
 @on_two
-@pytest.mark.parametrize(
-    "way", ["submit", "signal", "follow", "transaction", "step", "step after a signal", "retry after"]
-)
-def test_an_error_that_first_comes_at_a_resume_refunds_no_shipped_order(shop, day, desk, way):
+@pytest.mark.parametrize("way", ["submit", "follow", "transaction", "step", "retry after"])
+def test_an_error_that_first_comes_at_a_resume_refunds_no_shipped_order(shop, day, way):
     errors = []
 
     def flow(ctx: Context):
@@ -232,11 +230,9 @@ def test_an_error_that_first_comes_at_a_resume_refunds_no_shipped_order(shop, da
                 error = errors.pop()
                 raise RetryAfter(1) if way == "retry after" else error
         except ConnectionError, RetryAfter:
-            if "signal" in way:
-                desk("refund" if way == "signal" else "alert")
-            if "step" in way:
+            if way == "step":
                 ctx.step("refund", shop.calls.append, "refund")
-            elif way != "signal":
+            else:
                 with ctx.transaction() if way == "transaction" else nullcontext():
                     (ctx.follow if way == "follow" else ctx.submit)(day.call(9))
             return
@@ -246,6 +242,10 @@ def test_an_error_that_first_comes_at_a_resume_refunds_no_shipped_order(shop, da
     job = approved(shop, flow, errors)
     for _ in range(3):
         settle(shop, 60)
+    if way in {"follow", "transaction"}:  # these commit at the return, when the handler has left the error behind
+        assert "comes to its end without it" in test_children.death(shop, job)
+        shop.client.redrive(job)
+        settle(shop)
     assert (shop.client.get(job).state, shop.calls) == ("succeeded", ["ship"])
 
 
@@ -405,49 +405,8 @@ def test_the_alert_of_a_hook_costs_no_retries(shop, day, where):
     assert (shop.calls, shop.client.wait(job, timeout=0)) == ([9], "done")
 
 
-@on_every_store
-@pytest.mark.parametrize("way", ["ctx", "client", "async", "fallback", "portion"])
-def test_a_run_that_was_cut_off_after_its_refund_ships_only_if_it_is_still_wanted(shop, day, way):
-    errors = []
-
-    def load():
-        if errors:
-            raise errors.pop()
-
-    def fallback(ctx):
-        try:
-            ctx.step("load", int, "none")
-        except ValueError:
-            load()
-
-    def flow(ctx: Context):
-        ctx.wait_for("approved")
-        try:
-            fallback(ctx) if way == "fallback" else load()
-            ctx.step("ship", shop.calls.append, "ship")
-        except ConnectionError:
-            with ctx.transaction(checkpoint=1) if way == "portion" else nullcontext():
-                (shop.client if way == "client" else ctx).submit(day.call(9))
-
-    async def aflow(ctx: Context):
-        await ctx.await_for("approved")
-        try:
-            load()
-            await ctx.astep("ship", shop.calls.append, "ship")
-        except ConnectionError:
-            await ctx.asubmit(day.call(9))
-
-    job = approved(shop, aflow if way == "async" else flow, errors)
-    cut_off(shop)
-    assert_refunds_only(shop, job)
-    assert len(shop.client.redrive(job, still_wanted=True)) == 1
-    settle(shop)
-    assert (shop.calls, shop.client.wait(job, timeout=0)) == ([9, "ship"], None)
-
-
 @on_two
-@pytest.mark.parametrize("then", ["the same error", "returns", "writes"])
-def test_a_resume_neither_repeats_a_refund_nor_succeeds_beside_it(shop, day, then):
+def test_a_resume_does_not_repeat_a_refund_for_the_same_error(shop, day):
     errors = []
 
     def flow(ctx: Context):
@@ -457,23 +416,16 @@ def test_a_resume_neither_repeats_a_refund_nor_succeeds_beside_it(shop, day, the
                 raise errors.pop()
         except ConnectionError:
             ctx.submit(day.call(9))
-            return
-        if then == "writes":
-            with ctx.transaction():
-                shop.calls.append("ship")
 
-    job = approved(shop, flow, errors, 1 + (then == "the same error"))
+    job = approved(shop, flow, errors, 2)
     cut_off(shop)
-    if then == "the same error":
-        settle(shop)
-        assert (shop.calls, shop.client.wait(job, timeout=0)) == ([9], None)
-    else:
-        assert_refunds_only(shop, job)
+    settle(shop)
+    assert (shop.calls, shop.client.wait(job, timeout=0)) == ([9], None)
 
 
 @on_two
-@pytest.mark.parametrize(("number", "end"), [(1, "dead"), (2, "dead"), (9, "succeeded")])
-def test_a_run_that_has_sent_a_signal_for_an_error_goes_on_only_while_that_error_lasts(shop, desk, number, end):
+@pytest.mark.parametrize("number", [1, 9])
+def test_a_run_that_has_sent_a_signal_for_an_error_goes_on_whether_or_not_that_error_lasts(shop, desk, number):
     errors = []
 
     def flow(ctx: Context):
@@ -493,7 +445,7 @@ def test_a_run_that_has_sent_a_signal_for_an_error_goes_on_only_while_that_error
     job = approved(shop, flow, errors, number)
     for _ in range(4):
         settle(shop, 60)
-    assert shop.client.get(job).state == end
+    assert shop.client.get(job).state == "succeeded"
 
 
 @on_two
@@ -766,58 +718,6 @@ def test_an_error_of_a_sandboxs_caller_is_none_of_the_handler():
             job = flow.call().submit()
         box.advance("1m")
         assert box.client.get(job).state == "succeeded"
-
-
-@on_two
-@pytest.mark.parametrize("refund", ["step", "signal", "step after a signal"])
-def test_a_resume_that_leaves_an_undoing_sends_no_new_signal(shop, desk, refund):
-    errors = []
-
-    def flow(ctx: Context):
-        ctx.wait_for("approved")
-        desk("approved")
-        try:
-            if errors:
-                raise errors.pop()
-        except ConnectionError:
-            if "signal" in refund:
-                desk("refund")
-            if "step" in refund:
-                ctx.step("refund", int) if "signal" in refund else ctx.step("refund", shop.calls.append, "refund")
-            ctx.sleep("wait for the bank", "10s")
-        else:
-            desk("ship")
-
-    approved(shop, flow, errors)
-    assert (settle(shop), settle(shop, 60), shop.calls) == (["sleep"], ["dead"], ["approved", "refund", "approved"])
-
-
-@on_every_store
-@pytest.mark.parametrize("way", ["redrive", "backfill"])
-def test_a_run_whose_last_attempt_was_cut_off_after_its_refund_does_not_ship_either(shop, day, way):
-    errors = [ConnectionError()]
-
-    def flow(ctx: Context):
-        ctx.step("charge", int)
-        try:
-            if errors:
-                raise errors.pop()
-            ctx.step("ship", shop.calls.append, "ship")
-        except ConnectionError:
-            ctx.submit(day.call(9))
-
-    job = shop.submit(flow, every("1h"))
-    ticks = datetime.now(UTC) - timedelta(minutes=150), datetime.now(UTC) - timedelta(minutes=90)
-    shop.client.backfill(job, *ticks, unknown=True)
-    (attempt,) = shop.begin()
-    shop.call(attempt)
-    shop.house.run(shop.place.store.settle([attempt.end("dead", "its process has timed out")]))
-    if way == "backfill":
-        shop.client.discard(job)
-        assert len(shop.client.backfill(job, *ticks, still_wanted=True).runs) == 1
-    else:
-        assert len(shop.client.redrive(job)) == 1
-    assert_refunds_only(shop, job)
 
 
 @on_two

@@ -220,13 +220,17 @@ def test_a_wait_that_a_deploy_has_removed_wakes_no_run_and_keeps_its_end_for_a_r
     job = shop.submit(changes)
     assert shop.run() == ["sleep"]
     code.append(lambda ctx: ctx.sleep("rest", "1d"))
-    assert shop.run(3 * DAY + 1) == ["sleep"]
+    assert shop.run(3 * DAY + 1) == ["dead"]
+    shop.client.redrive(job, still_wanted=True)
+    assert shop.run() == ["sleep"]
     assert [each.code for each in shop.client.explain(job) if each.code == "waits_for_signal"] == []
     assert list(shop.client.runs(awaits="go")) == []
     shop.client.signal(job, "go", "now")
     assert shop.run() == []
     code.pop()
-    assert (shop.run(DAY + 1), shop.client.wait(job, 0)) == (["succeeded"], "late")
+    assert shop.run(DAY + 1) == ["dead"]  # the old code lacks the sleep
+    shop.client.redrive(job, still_wanted=True)
+    assert (shop.run(), shop.client.wait(job, 0)) == (["succeeded"], "late")
 
 
 @on_every_store
