@@ -74,6 +74,7 @@ def _try(world: World, attempt: Open, part: Do | Wait, call: Callable[..., None]
         call(world, attempt, part)
     except NoRetry as error:
         world.say(f"  {run} stops at {part.name}")
+        flow.stopped = True
         expect(is_new and (unmet or flow.failed - attempt.met), f"{run} may go on to {part.name}, but: {error}")
     else:
         expect(flow.by_name or not (is_new and unmet), f"{run} has begun {part.name} without {sorted(unmet)}")

@@ -6,6 +6,7 @@ from contextvars import copy_context
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
+from unittest.mock import patch
 
 from rota import Client, RetryAfter
 from rota.sched.base.ids import RunKey
@@ -234,7 +235,8 @@ class World:
         ctx = RunContext(attempt, self.place.pools, Trusted())
         self.attempts.append(Open(worker, attempt, message, ctx, script(worker.app), set()))
         try:
-            copy_context().run(ctx.invoke)
+            with patch("rota.workers.running.call_handler._check_return"):  # its script is yet to be played
+                copy_context().run(ctx.invoke)
         except Exception as error:  # noqa: BLE001 - `judge` decides
             run.refused.append(self.now)
             self.end(self.attempts[-1], error, wanted=False)
@@ -246,7 +248,8 @@ class World:
         if attempt.attempt.asleep:
             error = Suspend()
         elif halt := attempt.attempt.halt:
-            error, wanted, self.model.flow(attempt.message.run).stopped = halt.error, True, True
+            expect(self.model.flow(attempt.message.run).stopped, f"{attempt.message.run} has halted: {halt.error}")
+            error = halt.error
         self.tick()
         run, end = attempt.message.run, attempt.worker.end(attempt.attempt, None, error, defers=True)
         self.attempts.remove(attempt)

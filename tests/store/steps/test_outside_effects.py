@@ -244,7 +244,7 @@ def test_an_error_that_first_comes_at_a_resume_refunds_no_shipped_order(shop, da
         settle(shop, 60)
     if way in {"follow", "transaction"}:  # these commit at the return, when the handler has left the error behind
         assert "comes to its end without it" in test_children.death(shop, job)
-        shop.client.redrive(job)
+        shop.client.redrive(job, still_wanted=way == "transaction")
         settle(shop)
     assert (shop.client.get(job).state, shop.calls) == ("succeeded", ["ship"])
 
