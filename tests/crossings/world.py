@@ -6,6 +6,7 @@ from contextvars import copy_context
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
+from unittest.mock import patch
 
 from rota import Client, RetryAfter
 from rota.sched.base.ids import RunKey
@@ -88,6 +89,7 @@ class Open:
     message: Message
     ctx: RunContext
     script: list[Do | Wait]
+    met: set[str]
 
 
 @dataclass(eq=False)
@@ -231,9 +233,10 @@ class World:
         self.tell("began", run, attempt)
         run.state = "running"
         ctx = RunContext(attempt, self.place.pools, Trusted())
-        self.attempts.append(Open(worker, attempt, message, ctx, script(worker.app)))
+        self.attempts.append(Open(worker, attempt, message, ctx, script(worker.app), set()))
         try:
-            copy_context().run(ctx.invoke)
+            with patch("rota.workers.running.call_handler._check_return"):  # its script is yet to be played
+                copy_context().run(ctx.invoke)
         except Exception as error:  # noqa: BLE001 - `judge` decides
             run.refused.append(self.now)
             self.end(self.attempts[-1], error, wanted=False)
@@ -242,7 +245,11 @@ class World:
         """Ends an attempt with success, or with an error that the machine has `wanted` or not. A suspended one falls asleep."""
         if error is None:
             self.tell("returning", attempt)
-        error = Suspend() if attempt.attempt.asleep else error
+        if attempt.attempt.asleep:
+            error = Suspend()
+        elif halt := attempt.attempt.halt:
+            expect(self.model.flow(attempt.message.run).stopped, f"{attempt.message.run} has halted: {halt.error}")
+            error = halt.error
         self.tick()
         run, end = attempt.message.run, attempt.worker.end(attempt.attempt, None, error, defers=True)
         self.attempts.remove(attempt)
