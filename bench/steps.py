@@ -119,8 +119,8 @@ def check(options: argparse.Namespace, report: Report) -> None:
     for count in (options.checked // 10, options.checked):
         with open_bench(name=NAME) as bench, Client.open(bench.store) as client:
             add_sleepers(bench, client, count)
-            app = f"{everyday_app.__file__}:app"
-            run = partial(output, [sys.executable, "-P", "-m", "rota.cli", "check", app, "--store", bench.store])
+            rota = ["env", f"PYTHONPATH={ROOT / 'bench'}", sys.executable, "-P", "-m", "rota.cli"]
+            run = partial(output, [*rota, "check", "everyday_app:app", "--store", bench.store])
             report.add("rota check", runs=count, seconds=spread((timed(run) for _ in rounds(options, report)), 2))
 
 
