@@ -8,12 +8,12 @@ import pytest
 pytest.importorskip("pydantic_ai")  # `make test-lowest` lacks it
 
 from pydantic import SecretStr
-from pydantic_ai import CallDeferred, DeferredToolRequests, RunContext
+from pydantic_ai import Agent, CallDeferred, DeferredToolRequests, RunContext
 from pydantic_ai.capabilities import HandleDeferredToolCalls
 from pydantic_ai.external_events import wait_for_external_event
 from pydantic_ai.models.test import TestModel
-from rota import App, Conflict, NotFound, Refused, UsageError, current_run
-from rota.contrib.pydantic_ai import approvals
+from rota import App, Conflict, Context, NotFound, Refused, UsageError, current_run
+from rota.contrib.pydantic_ai import RotaDurability, approvals
 from rota.contrib.pydantic_ai.approvals import approval_id
 from rota.testing import Sandbox
 
@@ -258,3 +258,35 @@ def test_the_list_hides_the_secret_arguments_of_the_job(monkeypatch):
         box.client.submit(answer.call(SecretStr("open sesame")))
         box.run_due()
         assert [each.args for each in box.client.approvals()] == [{"phrase": "say ***", "pin": "**********"}]
+
+
+@pytest.mark.parametrize("guarded", [False, True])
+@pytest.mark.parametrize("change", [{"name": "clerk"}, {"asks": False}])
+def test_a_deploy_that_changes_an_agent_stops_its_runs_unless_it_is_patched(start, change, guarded):
+    paid, deployed = [], []
+
+    def agent(name="helper", *, asks=True):
+        made = Agent(
+            scripted(TWO[:1], TWO[1:]), name=name, capabilities=[HandleDeferredToolCalls(nobody), RotaDurability()]
+        )
+
+        @made.tool_plain(requires_approval=asks)
+        async def refund(cents: int) -> None:
+            paid.append(cents)
+
+        return made
+
+    old, new = agent(), agent(**change)
+
+    async def flow(ctx: Context):
+        await (new if deployed and (not guarded or ctx.patched("new agent")) else old).run("Help")
+
+    box, job = start(flow)
+    box.run_due()
+    box.client.deny(job, next(box.client.approvals()).id)
+    box.run_due()
+    deployed.append(True)
+    assert len(box.check()) == (not guarded)
+    box.client.approve(job, next(box.client.approvals()).id)
+    box.advance("1h")
+    assert (box.client.get(job).state, paid) == (("succeeded", [2]) if guarded else ("dead", []))
