@@ -170,7 +170,7 @@ async def _aconcluded(attempt: Attempt, invoked: Coroutine[Any, Any, Any]) -> An
 
 def _snoozes(attempt: Attempt, error: BaseException) -> Callable[[], None] | None:
     """The request to make before a snooze. A polling handler means each of its submits, so the next attempt repeats them."""
-    asks = isinstance(verdict_in(error), Snooze) and not (attempt.halt or attempt.handler.hosted)
+    asks = isinstance(verdict_in(error), Snooze) and not (attempt.halt or attempt.handler.hosted or attempt.is_trial)
     return cast("Any", CURRENT.get())._snoozes if asks else None  # noqa: SLF001 - it is no part of `Context`
 
 

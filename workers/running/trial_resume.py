@@ -14,6 +14,7 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import duration_text
+from rota.sched.base.errors import Refused
 from rota.sched.base.ids import RunKey
 from rota.sched.broker.work import Work
 from rota.sched.model.attempts import Begun
@@ -25,15 +26,23 @@ from rota.workers.running.call_handler import StartVariables
 from rota.workers.running.context import RunContext
 from rota.workers.simulated import Trusted
 lazy from rota.sched.handlers.handler import Handler
+lazy from rota.sched.store.transaction import Transaction
 lazy from sqlalchemy.ext.asyncio import AsyncEngine
 
 SECONDS = 120.0
 """The longest time for one resume."""
 _NO_FENCE = -1
+_JSON = "policy", "checkpoint"
 
 
 class ReadingPools(Pools):
-    """Connections on which a `ctx.transaction()` can only read."""
+    """Connections on which the requests of a run and its `ctx.transaction()` can only read."""
+
+    def run[T](self, txn: Transaction[T]) -> T:
+        return super().run(_reading(txn))
+
+    async def arun[T](self, txn: Transaction[T]) -> T:
+        return await super().arun(_reading(txn))
 
     @cached_property
     def engine(self) -> sa.Engine:
@@ -44,6 +53,12 @@ class ReadingPools(Pools):
     def async_engine(self) -> AsyncEngine:
         _only_read((engine := super().async_engine).sync_engine)
         return engine
+
+
+def _reading[T](txn: Transaction[T]) -> Transaction[T]:
+    if not txn.reads:
+        raise Refused("the handler would change the store outside its steps")
+    return txn
 
 
 def _only_read(engine: sa.Engine) -> None:
@@ -94,6 +109,3 @@ def _attempt(handler: Handler[..., Any], key: RunKey, row: Mapping[str, Any]) ->
     bare.hooks = []
     delivered = DeliveredRun(None, Work(*key, 0), key, row["queue"], 0.0)
     return Attempt(delivered, run, bare, time.monotonic(), checkpoint=checkpoint, is_trial=True)
-
-
-_JSON = "policy", "checkpoint"

@@ -7,7 +7,7 @@ import random
 import pytest
 import sqlalchemy as sa
 from pydantic import SecretStr
-from rota import App, Context, after, every
+from rota import App, Context, Snooze, after, every
 from rota.cli.main import app as command_line
 from rota.testing import Sandbox
 from rota.workers.check_deploy import DeployCheck
@@ -128,6 +128,11 @@ def pauses(ctx: Context):
     ctx.app.client.pause(ctx.job_id)
 
 
+def snoozes(ctx: Context):
+    list(ctx.members())
+    raise Snooze(5)
+
+
 def calls(ctx: Context, count=2):
     ctx.step("count", int)
     ctx.call_all("children", [(ctx.app.handlers["child"].call(n), after("1d")) for n in range(count)])
@@ -138,6 +143,7 @@ def calls(ctx: Context, count=2):
     [
         (typed, "does not fit the return annotation"),
         (fails, "raises KeyError: 'gone' before"),
+        (snoozes, "raises Snooze"),
         (submits, "outside the steps"),
         (pauses, "outside the steps"),
         (lambda ctx: calls(ctx, 3), "has other calls in this resume"),
