@@ -2,6 +2,7 @@
 
 import sys
 from contextlib import closing, redirect_stdout
+lazy import asyncio
 
 import typer
 from rota.cli import common
@@ -29,17 +30,17 @@ def check(store: str | None, app: str | None) -> None:
     But the code outside the steps runs, as at any resume.
     """
     settings = common.settings("store", "app", store=store, app=app)
-    with common.client(store) as client, event_loop.runner() as runner:
-        with redirect_stdout(sys.stderr), closing(output.Progress("jobs and runs")) as bar:
-            loaded = load_app(settings.app)
-            default.use_store(settings.store)
+    with common.client(store) as client, redirect_stdout(sys.stderr):
+        loaded = load_app(settings.app)
+        default.use_store(settings.store)
+        trial, bar = DeployCheck(client, loaded, parse_queues(settings.queues)), output.Progress("jobs and runs")
+        with closing(bar), asyncio.Runner(loop_factory=event_loop.new_loop) as runner:
             runner.get_loop().set_default_executor(Threads())
-            trial = DeployCheck(client, loaded, parse_queues(settings.queues))
             found = event_loop.run_in(runner, trial.run(lambda done: bar.advance(done, None)))
-        for each in found:
-            title = f"{each.handler}: {count_text(each.count, 'job')} would stop, such as {each.examples[0]}"
-            output.report(vars(each), title, f"    {each.reason}")
-        verdict = f"{sum(each.count for each in found)} would stop" if found else "the deploy is safe"
-        output.say(f"checked {count_text(trial.jobs, 'job')}, {trial.resumed} of them with stored calls: {verdict}")
+    for each in found:
+        title = f"{each.handler}: {count_text(each.count, 'job')} would stop, such as {each.examples[0]}"
+        output.report(vars(each), title, f"    {each.reason}")
+    verdict = f"{sum(each.count for each in found)} would stop" if found else "the deploy is safe"
+    output.say(f"checked {count_text(trial.jobs, 'job')}, {trial.resumed} of them with stored calls: {verdict}")
     if found:
         raise typer.Exit(1)

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 FIRST = {
     "submit": ["noop"],
     "apply": ["app:app"],
+    "check": ["app:app"],
     "update": [MISSING_JOB, "--run-now"],
     "pause": [MISSING_JOB],
     "resume": [MISSING_JOB],

@@ -52,6 +52,7 @@ LINES = {
     "access allow": ["ann submit"],
     "access revoke": ["ann"],
     "apply": ["noisy:app"],
+    "check": ["noisy:app"],
     "approve": ["hourly nothing"],
     "backfill": ["hourly --from 2026-01-01 --to 2026-01-02 --dry-run"],
     "cancel": ["hourly --dry-run", "--handler nothing", "nothing"],

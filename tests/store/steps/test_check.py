@@ -204,9 +204,9 @@ def test_a_block_can_read_but_not_write(shop, awaited):
 
     shop.submit(aflow if awaited else flow)
     assert shop.run() == ["sleep"]
-    assert event_loop.run(DeployCheck(shop.client, shop.app).run()) == []
+    assert event_loop.run_in(shop.loop, DeployCheck(shop.client, shop.app).run()) == []
     statements.append(sa.text(INSERT))
-    (found,) = event_loop.run(DeployCheck(shop.client, shop.app).run())
+    (found,) = event_loop.run_in(shop.loop, DeployCheck(shop.client, shop.app).run())
     assert ("readonly" in found.reason.lower().replace("-", "").replace(" ", ""), shop.place.charges()) == (True, [])
 
 
