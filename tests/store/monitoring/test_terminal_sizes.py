@@ -113,7 +113,8 @@ def test_a_move_to_another_queue_names_the_command_for_the_runs_that_stay(place,
 
 
 def test_each_command_reads_or_has_a_remedy_for_ctrl_c():
-    reading = "approvals config schema export jobs runs dead preview show explain members tail status top load doctor"
+    reading = "config schema export jobs runs dead preview show explain members tail status top load doctor"
+    reading += " approvals check"
     own = "submit backfill redrive discard events scheduler worker web run dev"
     names = {each.name for each in app.registered_commands}
     for group in app.registered_groups:
