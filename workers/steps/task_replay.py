@@ -12,8 +12,8 @@ lazy from rota.workers.runtime.run_queue import Timer
 lazy from rota.workers.steps.call import Call
 lazy from rota.workers.steps.task_order import TaskOrder
 
-_SHORT_SECONDS = 3.0
-"""Even a resume in a sandbox waits for timers up to this length."""
+_LEAST_SECONDS, _SHORT_SECONDS = 1.0, 3.0
+"""Before it stops, even a resume in a sandbox waits this long for pending work, and for timers."""
 
 
 class Replay:
@@ -154,9 +154,14 @@ class Replay:
         return self._queue.may_work([call.task for call in self._order.open])
 
     def _has_timers(self) -> bool:
-        """Whether a timer that is not stored will ring while the resume waits."""
-        unstored = (each for each in self._queue.timers.values() if each.key not in self._journal.ahead)
-        return any(each.seconds < max(self._stay * self._steps.patience, _SHORT_SECONDS) for each in unstored)
+        """Whether a timer that the replay does not hold back will ring while the resume waits."""
+        timers, ahead = self._queue.timers.values(), self._journal.ahead
+        free = (each for each in timers if not (each.key in ahead and each.may_be_held))
+        return any(each.seconds < max(self._patience, _SHORT_SECONDS) for each in free)
+
+    @property
+    def _patience(self) -> float:
+        return max(self._stay * self._steps.patience, _LEAST_SECONDS)
 
     @property
     def _stay(self) -> float:
@@ -168,7 +173,7 @@ class Replay:
         steps, order = self._steps, self._order
         if not (missed or (self._is_patient and self._journal.ahead)):
             return True
-        may_work, seconds = self._may_work(), self._stay * (steps.patience if missed else 1)
+        may_work, seconds = self._may_work(), self._patience if missed else self._stay
         if (missed or timers) and self._has_timers():
             may_work, seconds = True, max(seconds, _SHORT_SECONDS)
         if may_work and (rest := steps.changed_at + seconds - time.monotonic()) > 0:

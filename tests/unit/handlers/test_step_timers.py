@@ -4,6 +4,7 @@ import asyncio
 import time
 
 import anyio
+import pytest
 from rota import Context
 
 from tests.unit.handlers import test_steps
@@ -66,11 +67,12 @@ def test_a_stored_sleep_ends_after_a_deploy_has_changed_the_one_before_it(start)
     assert outcomes(box) == ["sleep", "succeeded"]
 
 
-def test_a_resume_holds_back_no_timer_of_a_limiter_that_runs_share(start):
+@pytest.mark.parametrize("seconds", [0.05, 1.5])
+def test_a_resume_holds_back_no_timer_of_a_limiter_that_runs_share(start, seconds):
     early = [False]
 
     async def flow(ctx: Context):
-        asyncio.get_running_loop().call_later(0.05, (free := asyncio.Event()).set)
+        asyncio.get_running_loop().call_later(seconds, (free := asyncio.Event()).set)
         if early[0]:  # other runs have used up the limiter this time
             await free.wait()
         await ctx.astep("first", int)
