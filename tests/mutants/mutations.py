@@ -581,9 +581,8 @@ MUTATIONS = (
         (
             Edit(
                 WORKING,
-                "  from gone where outcome <> 'dead'\n",
-                "  from gone where outcome <> 'dead'\n  union all select {PAST}, clock_timestamp(), outcome, reason, errors,"
-                " result, false from gone where outcome = 'succeeded'\n",
+                "gone where outcome <> 'dead'",
+                "gone, generate_series(1, 2) where outcome <> 'dead'",
             ),
         ),
         (MACHINE,),

@@ -89,8 +89,6 @@ COPIED, COPIED_TO_HISTORY = ((*names, "key_order") for names in (INHERITED, INHE
 """The inherited columns, with the one that only this store needs (`key_order.py`)."""
 JOB_TO_RUN = columns(COPIED)
 """The columns that a run copies from its job."""
-JOB_TO_HISTORY = columns(COPIED_TO_HISTORY)
-"""The columns that history copies from a job whose tick ends without a run."""
 
 
 def whole_policy(of: str, *, job: bool = False) -> str:
@@ -104,34 +102,11 @@ def whole_policy(of: str, *, job: bool = False) -> str:
       else coalesce({of}.policy, '{{}}') || jsonb_strip_nulls(jsonb_build_object({pairs})) end"""
 
 
-_ATTEMPTS = ("attempt", "losses", "fence", "owner", "due_at", "claimed_at", "begun_at", "lineage", "backfill")
-PAST = columns(("job_id", "scheduled_for", *COPIED_TO_HISTORY, *_ATTEMPTS))
-"""The columns that `history` copies from a run. `errors` is not among them, because a statement may add to it first."""
-
 ASLEEP = "claimed_at = retry_at"
 """SQL that is true if a run sleeps. Its stored state is then `retrying`."""
 
 LAST_ACTIVE = f"case when {ASLEEP} then begun_at else claimed_at end"
 """When a live run was last claimed. A sleeping run has the end of its wait in that column, so its latest begin counts."""
-
-CANCELLED_PAST = columns(
-    PAST.split(", "),
-    **{at: f"case when {ASLEEP} then begun_at else {at} end" for at in ("due_at", "claimed_at")},
-)
-"""The values of PAST for a cancelled run.
-
-A sleeping run has its future wake-up time in `due_at` and `claimed_at`. It will never wake, so history gets `begun_at`
-instead.
-"""
-
-DEAD_COLUMNS = ("job_id", "scheduled_for", *COPIED, *_ATTEMPTS, "part", "catchup", "missed", "limits")
-DEAD = columns(DEAD_COLUMNS)
-"""The columns of a run that `dead` keeps, besides `errors`. A redrive needs them to restore the run."""
-
-_BURIED = (*DEAD_COLUMNS, "died_at", "reason", "errors")
-DIED_AGAIN = f"""on conflict (job_id, scheduled_for) do update
-  set ({columns(_BURIED)}) = ({columns(_BURIED, "excluded")})"""
-"""A tick can die twice, for example after a restore from a backup. The later death replaces the earlier one."""
 
 
 def with_error(errors: str, entry: str) -> str:

@@ -7,7 +7,7 @@ import pytest
 from rota import after, at
 from rota.sched.model import order
 from rota.sched.model.limits import SetLimit
-from rota.sched.store.postgres.fragments import PAST
+from rota.sched.store.postgres.ends import to_history
 from rota.sched.store.status import summary
 
 from tests.store.order import test_order
@@ -33,7 +33,7 @@ def commit_as_0_6(line, n):
     own = f"job_id = '{line.jobs[n]}'"
     if line.place.store.dialect == "postgresql":
         line.place.sql(f"""with gone as (delete from rota.run where {own} returning *)
-            insert into rota.history ({PAST}, ended_at, outcome, goes_on) select {PAST}, now(), 'succeeded', true from gone""")
+            {to_history("gone", "'succeeded'", "null", goes_on="true")}""")
     else:
         line.place.sql(f"update rota_run set state = 'succeeded', ended_at = begun_at, goes_on = true where {own}")
 

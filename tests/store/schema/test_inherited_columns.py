@@ -1,7 +1,6 @@
 """The columns that a job hands on are listed once, in `INHERITED`. Every table and every type of row has to agree with that list."""
 
 import json
-import re
 from dataclasses import replace
 
 import psycopg
@@ -13,7 +12,7 @@ from rota.sched.model.edits import Trigger, Update
 from rota.sched.model.job import INHERITED, INHERITED_BY_HISTORY, SUBMITTED, NewJob
 from rota.sched.model.policy import Policy
 from rota.sched.model.run import Run
-from rota.sched.store.postgres import fragments
+from rota.sched.store.postgres import ends
 from rota.sched.store.postgres.store import PostgresStore
 from rota.sched.store.sql import tables
 from rota.sched.store.views import COLUMNS, JobRow, RunRow
@@ -36,13 +35,12 @@ def test_the_tables_of_postgres_have_the_listed_columns(store_url):
     for table, listed in ((run, INHERITED), (dead, INHERITED), (history, INHERITED_BY_HISTORY)):
         assert (job.keys() & table.keys()) - NOT_COPIED == {*listed, "key_order"}, REMEDY
         assert {(name, kind[name]) for name in listed for kind in (job, table)} <= INHERITED.items()
-    assert dead.keys() == {*fragments.DEAD_COLUMNS, "died_at", "reason", "errors"}
+    assert dead.keys() == {*ends.DEAD_COLUMNS, "died_at", "reason"}
     assert history.keys() == {
-        *re.findall(r"\w+", fragments.PAST),
+        *ends.HISTORY_COLUMNS,
         "ended_at",
         "outcome",
         "reason",
-        "errors",
         "result",
         "result_order",
         "goes_on",

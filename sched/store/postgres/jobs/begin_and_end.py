@@ -22,16 +22,14 @@ from rota.sched.model.run import pause_without_handler, unknown_to_worker
 from rota.sched.model.states import SUSPECT_LOSSES, is_idle
 from rota.sched.model.ways import CHECKED_AGAIN
 from rota.sched.store.common.needs.graph import cancel_children
+from rota.sched.store.postgres.ends import to_dead, to_history
 from rota.sched.store.postgres.fragments import (
-    DEAD,
     DEATH,
-    DIED_AGAIN,
     DURABLE,
     EXPIRED,
     FREE,
     IDLE,
     LIVE_MEMBER,
-    PAST,
     PENDING,
     SAME_RUN,
     SLOT_NOTE,
@@ -149,9 +147,7 @@ with gone as (
   delete from rota.run r using unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick)
   where {SAME_RUN} and r.{PENDING} and r.expires_at <= clock_timestamp() and {FREE} returning r.*
 )
-insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
-select {PAST}, clock_timestamp(), 'expired', {EXPIRED}, errors
-from gone returning 1
+{to_history("gone", "'expired'", EXPIRED)} returning 1
 """
 
 # Handles runs whose handler the worker lacks. The first such worker stores the time in `unknown_since`, and the run
@@ -180,10 +176,7 @@ gone as (
   returning r.*, 'unknown handler: no worker of queue ' || r.queue || ' has had handler ' || left(r.handler, 101) || ' for '
     || %(after_text)s as reason
 ),
-died as (
-  insert into rota.dead ({DEAD}, died_at, reason, errors) select {DEAD}, clock_timestamp(), reason, errors from gone
-  {DIED_AGAIN}
-)
+died as ({to_dead("gone", "reason")})
 select {DEATH}, null from gone
 union all select id::text, {tick("tick")}, null, pg_notify('{WAKE_CHANNEL}', '{SLOT_NOTE}')::text from x where again is not null and not dies
 """
@@ -194,6 +187,8 @@ union all select id::text, {tick("tick")}, null, pg_notify('{WAKE_CHANNEL}', '{S
 
 
 def _finish(free: str) -> str:
+    reason = "case when outcome = 'cancelled' then coalesce(cancel_reason, reason) else reason end"
+    errors = with_error("errors", "error")
     return f"""
 with gone as (
   delete from rota.run r
@@ -203,20 +198,8 @@ with gone as (
   where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running'
   returning r.*, x.outcome, x.reason, x.result, x.error, x.result_order, x.n
 ),
-past as (
-  insert into rota.history ({PAST}, ended_at, outcome, reason, errors, result, result_order)
-  select {PAST}, clock_timestamp(), outcome,
-    case when outcome = 'cancelled' then coalesce(cancel_reason, reason) else reason end, {with_error("errors", "error")}, result,
-    result_order
-  from gone where outcome <> 'dead'
-),
-died as (
-  insert into rota.dead ({DEAD}, died_at, reason, errors)
-  select {DEAD}, clock_timestamp(), coalesce(reason, 'failed'),
-    {with_error("errors", "error")}
-  from gone where outcome = 'dead'
-  {DIED_AGAIN}
-)
+past as ({to_history("gone where outcome <> 'dead'", "outcome", reason, errors=errors, result="result", result_order="result_order")}),
+died as ({to_dead("gone where outcome = 'dead'", "coalesce(reason, 'failed')", errors=errors)})
 select n, limits from gone where {DURABLE}
 """
 
@@ -283,10 +266,7 @@ COMPLETE = f"""
 with gone as (
   delete from rota.run where job_id = %s and scheduled_for = %s and fence = %s and state = 'running' returning *
 ),
-past as (
-  insert into rota.history ({PAST}, errors, ended_at, outcome, result, result_order)
-  select {PAST}, errors, clock_timestamp(), 'succeeded', %s::jsonb, %s from gone
-)
+past as ({to_history("gone", "'succeeded'", "null", result="%s::jsonb", result_order="%s")})
 select 1, limits from gone where {DURABLE}
 """
 """FINISH for the single run of a `ctx.transaction()`.

@@ -15,13 +15,11 @@ from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.model.policy import stored_field
 from rota.sched.model.waits import DUE
 from rota.sched.store.common.changes import Paused, StoredJob
+from rota.sched.store.postgres.ends import cancelled_to_history, ticks_to_history
 from rota.sched.store.postgres.fragments import (
     ADD_QUEUES,
     CANCEL_NOTE,
-    CANCELLED_PAST,
-    JOB_TO_HISTORY,
     JOB_TO_RUN,
-    PAST,
     PENDING,
     REMEMBER,
     SAME_JOB,
@@ -40,8 +38,7 @@ from rota.sched.store.transaction import Query, Steps
 lazy from rota.sched.model.access import Sender
 lazy from rota.sched.store.common.changes.statements import Target
 
-_GONE_TO_HISTORY = f"""insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
-  select {CANCELLED_PAST}, clock_timestamp(), 'cancelled', %(reason)s, errors from gone"""
+_GONE_TO_HISTORY = cancelled_to_history("gone", "%(reason)s")
 
 # A run can begin or stop running after this statement took its snapshot, so only the state in `locked` decides its
 # fate. Unless `running` asks to stop running handlers, the statement does not lock runs that were already running. A
@@ -95,13 +92,11 @@ WITH_RUNS = """
 select x.id::text from unnest(%(ids)s::uuid[]) x(id) cross join lateral (select from rota.run r where r.job_id = x.id limit 1) r
 """
 
+_DUE = f"case when needs is not null or {' or '.join(map(job_waits_for, DUE))} then scheduled_for else next_run_at end"
 CANCEL_JOBS = f"""
 with gone as (delete from rota.job where id = any(%(ids)s::uuid[]) returning *),
 remembered as ({REMEMBER})
-insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, {JOB_TO_HISTORY}, attempt, losses, due_at)
-select clock_timestamp(), id, scheduled_for, 'cancelled', %(reason)s, {JOB_TO_HISTORY}, 0, 0,
-  case when needs is not null or {" or ".join(map(job_waits_for, DUE))} then scheduled_for else next_run_at end
-from gone returning 1
+{ticks_to_history("gone j", "'cancelled'", "%(reason)s", tick="scheduled_for", due=_DUE)} returning 1
 """
 
 

@@ -22,18 +22,16 @@ from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_
 from rota.sched.model.states import follows_claim, is_admitted
 from rota.sched.store.common.limits.declarations import catch_up
 from rota.sched.store.common.needs.graph import cancel_children
+from rota.sched.store.postgres.ends import ticks_to_history
 from rota.sched.store.postgres.fragments import (
     ALONE,
     ASLEEP,
-    COPIED_TO_HISTORY,
     HELD,
-    JOB_TO_HISTORY,
     JOB_TO_RUN,
     LIVE_MEMBER,
     REMEMBER,
     SAME_JOB,
     array,
-    columns,
     gates,
     kinds,
     only_alone,
@@ -108,6 +106,9 @@ update rota.run r set dispatch = {GIVEN_TURN} from unnest(%(ids)s::uuid[]) j(id)
 where r.ctid = x.place
 """
 
+_SKIPPED = f"""unnest(%(skip_ids)s::uuid[], %(skip_at)s::timestamptz[], %(skip_reasons)s::text[]) x(id, at, reason)
+  join rota.job j on {SAME_JOB}"""
+
 # Applies the plans for due schedules: moves each schedule to its next tick, and turns ticks into runs or rows of
 # history.
 ADVANCE = f"""
@@ -132,12 +133,7 @@ fired as (
   on conflict do nothing
   returning *
 ),
-skipped as (
-  insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, {JOB_TO_HISTORY}, attempt, losses, due_at)
-  select clock_timestamp(), j.id, x.at, 'skipped', x.reason, {columns(COPIED_TO_HISTORY, "j")}, 0, 0, x.at
-  from unnest(%(skip_ids)s::uuid[], %(skip_at)s::timestamptz[], %(skip_reasons)s::text[]) x(id, at, reason)
-  join rota.job j on {SAME_JOB}
-),
+skipped as ({ticks_to_history(_SKIPPED, "'skipped'", "x.reason", tick="x.at", due="x.at")}),
 moved as (
   update rota.job j set scheduled_for = x.next, next_run_at = x.next + x.delay * interval '1 us', runs_left = j.runs_left - x.runs,
     runs = coalesce(j.runs, 0) + x.runs, missed = x.missed, zone_data = x.zone_data, held = false

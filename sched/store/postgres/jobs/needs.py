@@ -9,9 +9,9 @@ from typing import Any
 
 from rota.sched.model.needs import ADDED, MOST_MEMBERS, UNKNOWN, Branch, Edge, Failure, OpenEdge
 from rota.sched.model.states import is_admitted
+from rota.sched.store.postgres.ends import ticks_to_history
 from rota.sched.store.postgres.fragments import (
     BEHIND,
-    JOB_TO_HISTORY,
     JOBS,
     NEEDS_NOTE,
     RESULT_MAY_COME,
@@ -191,8 +191,7 @@ union all select {naming_at_commit(TURNS, "''", "min(due_at)")} from noted havin
 
 GIVE_UP = f"""
 with gone as (delete from rota.job j using unnest(%s::uuid[], %s::text[]) x(id, why) where {SAME_JOB} returning j.*, x.why)
-insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, {JOB_TO_HISTORY}, attempt, losses, due_at)
-select clock_timestamp(), id, scheduled_for, 'cancelled', why, {JOB_TO_HISTORY}, 0, 0, scheduled_for from gone
+{ticks_to_history("gone j", "'cancelled'", "why", tick="scheduled_for", due="scheduled_for")}
 """
 
 MEMBERS = f"""

@@ -9,10 +9,9 @@ from collections.abc import Collection, Iterable, Sequence
 from rota.sched.base.ids import RunKey
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import KEY_SECONDS, NewJob, replacing
+from rota.sched.store.postgres.ends import cancelled_to_history
 from rota.sched.store.postgres.fragments import (
     CANCELLED_FOR,
-    CANCELLED_PAST,
-    PAST,
     PENDING,
     SAME_RUN,
     SLOT_NOTE,
@@ -79,10 +78,7 @@ with x as materialized (
   where r.{PENDING} and {IS_STOPPED} for update of r skip locked
 ),
 gone as (delete from rota.run r using x where {SAME_RUN} returning r.*, x.why),
-past as (
-  insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
-  select {CANCELLED_PAST}, clock_timestamp(), 'cancelled', why, errors from gone
-)
+past as ({cancelled_to_history("gone", "why")})
 select job_id::text, {tick("scheduled_for")}, pg_notify('{WAKE_CHANNEL}', '{SLOT_NOTE}')::text from gone
 """
 

@@ -13,12 +13,12 @@ from rota.sched.model.dead import DeadFilter, DeadResult, DeadRow, Redrive
 from rota.sched.model.policy import stored_field
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.postgres.causes import HAS_CAUSE
+from rota.sched.store.postgres.ends import to_history
 from rota.sched.store.postgres.filters import conditions, mentions, parameters
 from rota.sched.store.postgres.fragments import (
     COPIED,
     FAILED_AFTER_COMMIT,
     JOB_TO_RUN,
-    PAST,
     SHOWN_STATE,
     WAKE_CHANNEL,
     brief,
@@ -123,8 +123,7 @@ with {_LOCKED},
 gone as (
   delete from rota.dead d using locked k where d.job_id = k.job_id and d.scheduled_for = k.scheduled_for returning d.*
 )
-insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
-select {PAST}, clock_timestamp(), 'discarded', concat(%(why)s::text, '; it died of: ', reason), errors from gone
+{to_history("gone", "'discarded'", "concat(%(why)s::text, '; it died of: ', reason)")}
 returning job_id::text, {tick("scheduled_for")}, ended_at
 """
 

@@ -18,20 +18,16 @@ from rota.sched.model.run import DOUBTS, KILLED_IN_DRAIN, LOST_MESSAGES, STEP_SE
 from rota.sched.model.states import DRAINING, lose
 from rota.sched.store.common.limits.declarations import unsettled
 from rota.sched.store.common.order import sweep_lines
+from rota.sched.store.postgres.ends import to_dead, to_history
 from rota.sched.store.postgres.fragments import (
     ALIVE,
-    DEAD,
-    DEAD_COLUMNS,
     DEATH,
-    DIED_AGAIN,
     EXPIRED,
     IDLE,
     NOT_HELD,
-    PAST,
     PENDING,
     SAME_RUN,
     WAKE_CHANNEL,
-    columns,
     deaths,
     run_waits_for,
     tick,
@@ -175,10 +171,7 @@ _LIVES_ON = _locked(f"{_RUNNING} and not r.cancel_requested")
 def _end(refs: str, outcome: str, reason: str) -> str:
     return f"""{_locked(refs)},
 gone as (delete from rota.run r using x where {SAME_RUN} returning r.*),
-past as (
-  insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
-  select {PAST}, clock_timestamp(), '{outcome}', {reason}, errors from gone
-)
+past as ({to_history("gone", f"'{outcome}'", reason)})
 select job_id::text, {tick("scheduled_for")} from gone
 """
 
@@ -201,13 +194,11 @@ update rota.run r set state = 'waiting', owner = null, fence = null, losses = lo
   errors = {with_error("r.errors", _WORKER_GONE)}, ready_at = clock_timestamp() from x where {SAME_RUN} returning 1
 """
 
+_POISON = "'poison: ' || losses + 1 || ' workers were lost while they ran it'"
 POISON = f"""{_LIVES_ON},
 gone as (delete from rota.run r using x where {SAME_RUN} returning r.*),
 died as (
-  insert into rota.dead ({DEAD}, died_at, reason, errors)
-  select {columns(DEAD_COLUMNS, attempt="attempt - 1", losses="losses + 1")}, clock_timestamp(),
-    'poison: ' || losses + 1 || ' workers were lost while they ran it', {with_error("r.errors", _WORKER_LOST)} from gone r
-  {DIED_AGAIN} returning *
+  {to_dead("gone r", _POISON, attempt="attempt - 1", losses="losses + 1", errors=with_error("r.errors", _WORKER_LOST))} returning *
 )
 select {DEATH} from died
 """
