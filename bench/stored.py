@@ -37,7 +37,7 @@ class Claims:
     """A scheduler that only claims."""
 
     def __init__(self, bench: Bench, batch: int) -> None:
-        self._store = PostgresStore(bench.store)  # type: ignore[abstract]
+        self._store = PostgresStore(bench.store)
         self._link = self._store.link("bench")
         self._batch = batch
         self.join()

@@ -199,7 +199,7 @@ class Sandbox:
         """All attempts so far, in order."""
         self._folder = tempfile.TemporaryDirectory(prefix="rota-sandbox-")
         file = Path(self._folder.name, "jobs.db")
-        self._store = SandboxStore(file)  # type: ignore[abstract]
+        self._store = SandboxStore(file)
         self.url = f"sqlite:///{file}"
         """The URL of the sandbox's database. If your app uses it in the test, handlers and endpoints see the same tables."""
         self._store.adjust = self._tick

@@ -13,7 +13,7 @@ from rota.sched.base.ids import RunKey, check_name
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import shown, split_url
 from rota.sched.store.common.forbid_commit import causes
-from rota.sched.store.first_use import with_parts
+from rota.sched.store.first_use import method, static
 from rota.sched.store.postgres.connections.forbid_commit import seal
 from rota.sched.store.postgres.connections.hosts import Hosts, for_libpq
 from rota.sched.store.postgres.connections.link import (
@@ -37,9 +37,37 @@ lazy from rota.sched.model.edits import Change, Update
 lazy from rota.sched.store.postgres.connections import engines, user_writes
 lazy from rota.sched.store.postgres.connections.borrowed import run_on, run_on_async
 lazy from rota.sched.store.postgres.connections.outages import outages
+lazy from rota.sched.store.postgres.jobs import (
+    access,
+    admission,
+    apply,
+    backfill,
+    begin_and_end,
+    changes,
+    claim,
+    earlier,
+    find_job,
+    fire_schedules,
+    handlers,
+    held,
+    limits,
+    mailboxes,
+    needs,
+    notifications,
+    on_conflict,
+    order,
+    rates,
+    receipts,
+    redrive,
+    start_signals,
+    steps,
+    streams,
+)
 lazy from rota.sched.store.postgres.jobs.changes import wake_at_commit
 lazy from rota.sched.store.postgres.migrate import upgrade, upgrade_sql
+lazy from rota.sched.store.postgres.reading import doctor, latest_rows, lists
 lazy from rota.sched.store.postgres.search_path import keep_search_path, search_path_checks
+lazy from rota.sched.store.postgres.upkeep import events, housekeeping, members, overdue, recipients, sweep
 lazy from rota.sched.store.user_writes import Patience, Write
 lazy from rota.sched.store.views import Check
 lazy from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
@@ -48,18 +76,8 @@ _CONTENDED = (errors.LockNotAvailable, errors.DeadlockDetected, errors.Serializa
 _NO_DAY = "history had no table for today, because no scheduler has run for more than a week: try again"
 
 
-@with_parts(
-    "rota.sched.store.postgres",
-    "jobs.submit jobs.access jobs.handlers jobs.on_conflict jobs.order jobs.receipts jobs.find_job reading.lists upkeep.members"
-    " jobs.needs jobs.steps jobs.start_signals jobs.changes jobs.held jobs.apply jobs.limits jobs.rates jobs.admission jobs.redrive"
-    " jobs.backfill jobs.mailboxes jobs.streams jobs.begin_and_end jobs.earlier jobs.claim jobs.fire_schedules jobs.notifications"
-    " reading.latest_rows reading.doctor upkeep.events upkeep.recipients upkeep.sweep upkeep.overdue upkeep.housekeeping",
-)
 class PostgresStore(Base):
-    """The PostgreSQL store. All its tables are in the schema `rota` of the database in the URL.
-
-    Most of its methods are the functions of the same names in its parts (docs/decisions/0032).
-    """
+    """The PostgreSQL store. All its tables are in the schema `rota` of the database in the URL."""
 
     dialect = "postgresql"
 
@@ -223,6 +241,239 @@ class PostgresStore(Base):
 
     def close(self) -> None:
         self._headroom.close()
+
+    # The methods that are functions in the store's modules. Each module is imported at its first use.
+
+    submit = method(lambda: submit.submit)
+    reserve_keys = static(lambda: submit.reserve_keys)
+
+    access = static(lambda: access.access)
+    unsubmittable = method(lambda: access.unsubmittable)
+    permitted = static(lambda: access.permitted)
+
+    write_handlers = static(lambda: handlers.write_handlers)
+    write_declarations_of = static(lambda: handlers.write_declarations_of)
+    live_workers = static(lambda: handlers.live_workers)
+    known_handlers = static(lambda: handlers.known_handlers)
+    no_such_queue = static(lambda: handlers.no_such_queue)
+    clashes_now = static(lambda: handlers.clashes_now)
+    announced = static(lambda: handlers.announced)
+
+    is_stopped = static(lambda: on_conflict.is_stopped)
+    lock_key = static(lambda: on_conflict.lock_key)
+    free_key = static(lambda: on_conflict.free_key)
+    has_future = static(lambda: on_conflict.has_future)
+    is_there = static(lambda: on_conflict.is_there)
+    note_replaced = static(lambda: on_conflict.note_replaced)
+    replacements = static(lambda: on_conflict.replacements)
+    replaced_by = static(lambda: on_conflict.replaced_by)
+    note_runner = static(lambda: on_conflict.note_runner)
+    runner = static(lambda: on_conflict.runner)
+    note_former = static(lambda: on_conflict.note_former)
+    key_holders = static(lambda: on_conflict.key_holders)
+    lock_former_keys = static(lambda: on_conflict.lock_former_keys)
+    give_key_back = static(lambda: on_conflict.give_key_back)
+
+    lock_lines = static(lambda: order.lock_lines)
+    add_places = static(lambda: order.add_places)
+    places_of = static(lambda: order.places_of)
+    revive_places = static(lambda: order.revive_places)
+    lock_first_waiter = static(lambda: order.lock_first_waiter)
+    leave_lines = static(lambda: order.leave_lines)
+    note_lines = static(lambda: order.note_lines)
+    lines_after = static(lambda: order.lines_after)
+    first_jobs = static(lambda: order.first_jobs)
+    drop_lines = static(lambda: order.drop_lines)
+    count_places = static(lambda: order.count_places)
+    dead_places = static(lambda: order.dead_places)
+
+    read_receipt = static(lambda: receipts.read_receipt)
+    keep_receipts = static(lambda: receipts.keep_receipts)
+
+    jobs_named = static(lambda: find_job.jobs_named)
+    jobs_with_key = static(lambda: find_job.jobs_with_key)
+    jobs_between = static(lambda: find_job.jobs_between)
+
+    find = method(lambda: lists.find)
+    trends = static(lambda: lists.trends)
+    status = method(lambda: lists.status)
+    rows = static(lambda: lists.rows)
+
+    figures = static(lambda: members.figures)
+    live_members = static(lambda: members.live_members)
+    join = static(lambda: members.join)
+    beat = method(lambda: members.beat)
+    leave = method(lambda: members.leave)
+    identity = static(lambda: members.identity)
+
+    with_edges = static(lambda: needs.with_edges)
+    unfit = static(lambda: needs.unfit)
+    edges_to = static(lambda: needs.edges_to)
+    own_members = static(lambda: needs.own_members)
+    cancelled_among = static(lambda: needs.cancelled_among)
+    note_members_paused = static(lambda: needs.note_members_paused)
+    paused_waiters = static(lambda: needs.paused_waiters)
+    lock_edges = static(lambda: needs.lock_edges)
+    add_edges = static(lambda: needs.add_edges)
+    waiting_for = static(lambda: needs.waiting_for)
+    first_open = static(lambda: needs.first_open)
+    open_after = static(lambda: needs.open_after)
+    lock_waiters = static(lambda: needs.lock_waiters)
+    note_ends = static(lambda: needs.note_ends)
+    note_blocked = static(lambda: needs.note_blocked)
+    note_first = static(lambda: needs.note_first)
+    still_open = static(lambda: needs.still_open)
+    reopen = static(lambda: needs.reopen)
+    release = static(lambda: needs.release)
+    give_up = static(lambda: needs.give_up)
+    member_rows = static(lambda: needs.member_rows)
+    member_states = static(lambda: needs.member_states)
+    states_of_all = static(lambda: needs.states_of_all)
+    branches = static(lambda: needs.branches)
+    await_end = static(lambda: needs.await_end)
+    unchecked = static(lambda: needs.unchecked)
+    checked = static(lambda: needs.checked)
+    drop_edges = static(lambda: needs.drop_edges)
+
+    steps_of = static(lambda: steps.steps_of)
+    requests_of = static(lambda: steps.requests_of)
+    lock_attempt = static(lambda: steps.lock_attempt)
+    write_wait = static(lambda: steps.write_wait)
+    calls_of = static(lambda: steps.calls_of)
+    callers = static(lambda: steps.callers)
+    wake_callers = static(lambda: steps.wake_callers)
+    mark_outcomes = static(lambda: steps.mark_outcomes)
+    first_signals = static(lambda: steps.first_signals)
+    move_signals = static(lambda: steps.move_signals)
+    take_signal = static(lambda: steps.take_signal)
+    add_signal = static(lambda: steps.add_signal)
+    latest_steps = static(lambda: steps.latest_steps)
+    forget_steps = static(lambda: steps.forget_steps)
+
+    read_key = static(lambda: start_signals.read_key)
+    write_key = static(lambda: start_signals.write_key)
+    key_is_locked = static(lambda: start_signals.key_is_locked)
+    unread_signals = static(lambda: start_signals.unread_signals)
+    has_taken_signals = static(lambda: start_signals.has_taken_signals)
+    pass_signals = static(lambda: start_signals.pass_signals)
+    wake_run = static(lambda: start_signals.wake_run)
+    revive_signals = static(lambda: start_signals.revive_signals)
+    signalled_jobs = static(lambda: start_signals.signalled_jobs)
+    lock_unbegun = static(lambda: start_signals.lock_unbegun)
+    rewrite = static(lambda: start_signals.rewrite)
+
+    cancel = static(lambda: changes.cancel)
+    lock_idle = static(lambda: changes.lock_idle)
+    end_idle = static(lambda: changes.end_idle)
+    lock_job = static(lambda: changes.lock_job)
+    redefine = static(lambda: changes.redefine)
+    add_run = static(lambda: changes.add_run)
+    hasten = static(lambda: changes.hasten)
+    note = static(lambda: changes.note)
+    wake = static(lambda: changes.wake)
+    lock_pause = static(lambda: changes.lock_pause)
+    write_pause = static(lambda: changes.write_pause)
+
+    lock_pending = static(lambda: held.lock_pending)
+    unclaim = static(lambda: held.unclaim)
+    write_held = static(lambda: held.write_held)
+    note_pause = static(lambda: held.note_pause)
+    inherit = static(lambda: held.inherit)
+
+    lock_declarations = static(lambda: apply.lock_declarations)
+    declared_jobs = static(lambda: apply.declared_jobs)
+    declaring_workers = static(lambda: apply.declaring_workers)
+    declarations = static(lambda: apply.declarations)
+    write_declarations = static(lambda: apply.write_declarations)
+    former_jobs = static(lambda: apply.former_jobs)
+    end_schedule = static(lambda: apply.end_schedule)
+
+    clock = static(lambda: limits.clock)
+    lock_turns = static(lambda: limits.lock_turns)
+    known_limits = static(lambda: limits.known_limits)
+    named_limits = static(lambda: limits.named_limits)
+    write_limits = static(lambda: limits.write_limits)
+    withdraw = static(lambda: limits.withdraw)
+    renewal = static(lambda: limits.renewal)
+    note_renewal = static(lambda: limits.note_renewal)
+    renew_gates = static(lambda: limits.renew_gates)
+    outdated = static(lambda: limits.outdated)
+
+    latest_starts = static(lambda: rates.latest_starts)
+    lock_starts = static(lambda: rates.lock_starts)
+    write_starts = static(lambda: rates.write_starts)
+    keep_starts = static(lambda: rates.keep_starts)
+
+    occupied = static(lambda: admission.occupied)
+    held_groups = static(lambda: admission.held_groups)
+    held_between = static(lambda: admission.held_between)
+    held_in = static(lambda: admission.held_in)
+    cost_arguments = static(lambda: admission.cost_arguments)
+    withdraw_groups = static(lambda: admission.withdraw_groups)
+    ahead = static(lambda: admission.ahead)
+    free_jobs = static(lambda: admission.free_jobs)
+
+    redrive = method(lambda: redrive.redrive)
+    discard = method(lambda: redrive.discard)
+    count_dead = static(lambda: redrive.count_dead)
+    next_dead = static(lambda: redrive.next_dead)
+    named_dead = static(lambda: redrive.named_dead)
+    place_of = static(lambda: redrive.place_of)
+    has_queue = static(lambda: redrive.has_queue)
+
+    recorded = static(lambda: backfill.recorded)
+    kept_seconds = static(lambda: backfill.kept_seconds)
+    add_fills = static(lambda: backfill.add_fills)
+
+    keep_mailbox = static(lambda: mailboxes.keep_mailbox)
+    drop_mailbox = static(lambda: mailboxes.drop_mailbox)
+    post = static(lambda: mailboxes.post)
+    take_letters = static(lambda: mailboxes.take_letters)
+    count_letters = static(lambda: mailboxes.count_letters)
+    used_keys = static(lambda: mailboxes.used_keys)
+    queue_length = static(lambda: mailboxes.queue_length)
+    note_starts = static(lambda: mailboxes.note_starts)
+    has_started = static(lambda: mailboxes.has_started)
+
+    append_entries = static(lambda: streams.append_entries)
+    stream_totals = static(lambda: streams.stream_totals)
+    stream_entries = static(lambda: streams.stream_entries)
+    stream_pages = static(lambda: streams.stream_pages)
+
+    begin = static(lambda: begin_and_end.begin)
+    settle = method(lambda: begin_and_end.settle)
+    holds = static(lambda: begin_and_end.holds)
+    compare = static(lambda: begin_and_end.compare)
+
+    earlier_runs = static(lambda: earlier.earlier_runs)
+
+    claim = method(lambda: claim.claim)
+
+    fire = method(lambda: fire_schedules.fire)
+    settle_ticks = method(lambda: fire_schedules.settle_ticks)
+
+    listen = method(lambda: notifications.listen)
+
+    tenants = static(lambda: latest_rows.tenants)
+    keys_of = static(lambda: latest_rows.keys_of)
+
+    checkup = method(lambda: doctor.checkup)
+
+    events = static(lambda: events.events)
+    next_events = static(lambda: events.next_events)
+
+    keep_recipients = static(lambda: recipients.keep_recipients)
+    due_recipients = static(lambda: recipients.due_recipients)
+
+    sweep = method(lambda: sweep.sweep)
+    redispatch = static(lambda: sweep.redispatch)
+
+    lock_expected = static(lambda: overdue.lock_expected)
+    expecting = static(lambda: overdue.expecting)
+    write_expected = static(lambda: overdue.write_expected)
+    add_overdue_events = static(lambda: overdue.add_overdue_events)
+
+    keep_house = method(lambda: housekeeping.keep_house)
 
 
 def _rows(connection: sa.Connection) -> PlainRows:

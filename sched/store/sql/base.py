@@ -203,9 +203,8 @@ class Base(BaseStore):
     def add_clean_ups(self, ended: Sequence[Run]) -> Steps[None]:
         """Stores the jobs for the `on_cancel` of runs that have just been cancelled, or have expired."""
 
-    @staticmethod
     @abstractmethod
-    def after_ends(runs: Sequence[Run]) -> Steps[None]:
+    def after_ends(self, runs: Sequence[Run]) -> Steps[None]:
         """Lets the next job of each order key start, for those of these runs that have ended (`order.py`)."""
 
     def dispatch(self, runs: Sequence[Run], member: int, now: str) -> Steps[list[Run]]:

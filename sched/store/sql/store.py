@@ -11,7 +11,7 @@ from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
 from rota.sched.store.common.changes import carry_out
-from rota.sched.store.first_use import with_parts
+from rota.sched.store.first_use import method, static
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.sql import (
     gap_locks,
@@ -44,20 +44,44 @@ from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, create_async_en
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.attempts import End, Standing
 lazy from rota.sched.model.edits import Change
+lazy from rota.sched.store.sql import (
+    access,
+    admission,
+    apply,
+    backfill,
+    begin_and_end,
+    changes,
+    claim,
+    events,
+    find_job,
+    fire_schedules,
+    handlers,
+    held,
+    housekeeping,
+    limits,
+    mailboxes,
+    members,
+    needs,
+    notifications,
+    on_cancel,
+    on_conflict,
+    order,
+    overdue,
+    reading,
+    receipts,
+    recipients,
+    redrive,
+    start_signals,
+    steps,
+    streams,
+    submit,
+    sweep,
+)
 lazy from rota.sched.store.transaction import Transaction
 
 
-@with_parts(
-    "rota.sched.store.sql",
-    "submit access handlers on_conflict order receipts find_job reading members needs steps start_signals changes held apply limits"
-    " admission redrive on_cancel backfill mailboxes streams begin_and_end claim fire_schedules notifications events recipients"
-    " sweep overdue housekeeping",
-)
 class SqlStore(Base):
-    """A store in SQLite, MariaDB or MySQL. Its tables begin with `rota_`.
-
-    Most of its methods are the functions of the same names in its parts (docs/decisions/0032).
-    """
+    """A store in SQLite, MariaDB or MySQL. Its tables begin with `rota_`."""
 
     durable = True
     """Whether a commit in SQLite survives a power failure. Only tests turn this off."""
@@ -237,6 +261,238 @@ class SqlStore(Base):
 
     def migration_sql(self) -> str:
         return creation_sql(self._engine)
+
+    # The methods that are functions in the store's modules. Each module is imported at its first use.
+
+    submit = method(lambda: submit.submit)
+    reserve_keys = method(lambda: submit.reserve_keys)
+
+    access = static(lambda: access.access)
+    unsubmittable = method(lambda: access.unsubmittable)
+    permitted = static(lambda: access.permitted)
+
+    write_handlers = method(lambda: handlers.write_handlers)
+    write_declarations_of = static(lambda: handlers.write_declarations_of)
+    live_workers = static(lambda: handlers.live_workers)
+    known_handlers = static(lambda: handlers.known_handlers)
+    clashes_now = method(lambda: handlers.clashes_now)
+    announced = static(lambda: handlers.announced)
+    no_such_queue = static(lambda: handlers.no_such_queue)
+    has_queue = static(lambda: handlers.has_queue)
+
+    replacements = static(lambda: on_conflict.replacements)
+    replaced_by = static(lambda: on_conflict.replaced_by)
+    is_stopped = static(lambda: on_conflict.is_stopped)
+    lock_key = static(lambda: on_conflict.lock_key)
+    free_key = static(lambda: on_conflict.free_key)
+    has_future = static(lambda: on_conflict.has_future)
+    is_there = static(lambda: on_conflict.is_there)
+    note_replaced = static(lambda: on_conflict.note_replaced)
+    note_runner = static(lambda: on_conflict.note_runner)
+    runner = static(lambda: on_conflict.runner)
+    note_former = static(lambda: on_conflict.note_former)
+    key_holders = static(lambda: on_conflict.key_holders)
+    lock_former_keys = static(lambda: on_conflict.lock_former_keys)
+    give_key_back = method(lambda: on_conflict.give_key_back)
+
+    lock_lines = method(lambda: order.lock_lines)
+    add_places = method(lambda: order.add_places)
+    places_of = static(lambda: order.places_of)
+    revive_places = static(lambda: order.revive_places)
+    lock_first_waiter = static(lambda: order.lock_first_waiter)
+    after_ends = static(lambda: order.after_ends)
+    leave_lines = static(lambda: order.leave_lines)
+    note_lines = static(lambda: order.note_lines)
+    lines_after = static(lambda: order.lines_after)
+    first_jobs = static(lambda: order.first_jobs)
+    drop_lines = static(lambda: order.drop_lines)
+    count_places = static(lambda: order.count_places)
+    dead_places = static(lambda: order.dead_places)
+
+    read_receipt = static(lambda: receipts.read_receipt)
+    keep_receipts = method(lambda: receipts.keep_receipts)
+
+    jobs_named = static(lambda: find_job.jobs_named)
+    jobs_with_key = method(lambda: find_job.jobs_with_key)
+    jobs_between = static(lambda: find_job.jobs_between)
+
+    find = method(lambda: reading.find)
+    tenants = static(lambda: reading.tenants)
+    rows = method(lambda: reading.rows)
+    trends = method(lambda: reading.trends)
+    status = method(lambda: reading.status)
+    checkup = method(lambda: reading.checkup)
+
+    join = method(lambda: members.join)
+    live_members = static(lambda: members.live_members)
+    figures = static(lambda: members.figures)
+    beat = method(lambda: members.beat)
+    leave = method(lambda: members.leave)
+    identity = static(lambda: members.identity)
+
+    with_edges = static(lambda: needs.with_edges)
+    unfit = static(lambda: needs.unfit)
+    edges_to = static(lambda: needs.edges_to)
+    own_members = static(lambda: needs.own_members)
+    cancelled_among = static(lambda: needs.cancelled_among)
+    note_members_paused = static(lambda: needs.note_members_paused)
+    paused_waiters = static(lambda: needs.paused_waiters)
+    lock_edges = method(lambda: needs.lock_edges)
+    add_edges = method(lambda: needs.add_edges)
+    waiting_for = static(lambda: needs.waiting_for)
+    first_open = method(lambda: needs.first_open)
+    open_after = method(lambda: needs.open_after)
+    lock_waiters = method(lambda: needs.lock_waiters)
+    note_ends = static(lambda: needs.note_ends)
+    note_blocked = static(lambda: needs.note_blocked)
+    note_first = method(lambda: needs.note_first)
+    still_open = static(lambda: needs.still_open)
+    reopen = static(lambda: needs.reopen)
+    release = method(lambda: needs.release)
+    give_up = method(lambda: needs.give_up)
+    member_rows = static(lambda: needs.member_rows)
+    member_states = static(lambda: needs.member_states)
+    states_of_all = static(lambda: needs.states_of_all)
+    branches = static(lambda: needs.branches)
+    await_end = method(lambda: needs.await_end)
+    unchecked = method(lambda: needs.unchecked)
+    checked = method(lambda: needs.checked)
+    drop_edges = static(lambda: needs.drop_edges)
+
+    steps_of = static(lambda: steps.steps_of)
+    requests_of = static(lambda: steps.requests_of)
+    lock_attempt = method(lambda: steps.lock_attempt)
+    write_wait = static(lambda: steps.write_wait)
+    calls_of = static(lambda: steps.calls_of)
+    callers = static(lambda: steps.callers)
+    wake_callers = method(lambda: steps.wake_callers)
+    mark_outcomes = static(lambda: steps.mark_outcomes)
+    first_signals = static(lambda: steps.first_signals)
+    move_signals = static(lambda: steps.move_signals)
+    take_signal = static(lambda: steps.take_signal)
+    add_signal = method(lambda: steps.add_signal)
+    latest_steps = static(lambda: steps.latest_steps)
+    forget_steps = static(lambda: steps.forget_steps)
+
+    read_key = method(lambda: start_signals.read_key)
+    write_key = method(lambda: start_signals.write_key)
+    key_is_locked = static(lambda: start_signals.key_is_locked)
+    unread_signals = static(lambda: start_signals.unread_signals)
+    has_taken_signals = method(lambda: start_signals.has_taken_signals)
+    pass_signals = method(lambda: start_signals.pass_signals)
+    wake_run = method(lambda: start_signals.wake_run)
+    revive_signals = static(lambda: start_signals.revive_signals)
+    signalled_jobs = method(lambda: start_signals.signalled_jobs)
+    lock_unbegun = method(lambda: start_signals.lock_unbegun)
+    rewrite = static(lambda: start_signals.rewrite)
+
+    cancel = method(lambda: changes.cancel)
+    lock_idle = method(lambda: changes.lock_idle)
+    end_idle = method(lambda: changes.end_idle)
+    hasten = method(lambda: changes.hasten)
+    lock_job = method(lambda: changes.lock_job)
+    redefine = method(lambda: changes.redefine)
+    add_run = method(lambda: changes.add_run)
+    note = static(lambda: changes.note)
+    wake = static(lambda: changes.wake)
+    lock_pause = method(lambda: changes.lock_pause)
+    write_pause = method(lambda: changes.write_pause)
+
+    lock_pending = method(lambda: held.lock_pending)
+    unclaim = method(lambda: held.unclaim)
+    write_held = method(lambda: held.write_held)
+    note_pause = method(lambda: held.note_pause)
+    inherit = method(lambda: held.inherit)
+
+    lock_declarations = method(lambda: apply.lock_declarations)
+    declared_jobs = static(lambda: apply.declared_jobs)
+    declaring_workers = method(lambda: apply.declaring_workers)
+    declarations = static(lambda: apply.declarations)
+    write_declarations = static(lambda: apply.write_declarations)
+    former_jobs = static(lambda: apply.former_jobs)
+    end_schedule = method(lambda: apply.end_schedule)
+
+    clock = method(lambda: limits.clock)
+    lock_turns = method(lambda: limits.lock_turns)
+    known_limits = static(lambda: limits.known_limits)
+    named_limits = static(lambda: limits.named_limits)
+    write_limits = static(lambda: limits.write_limits)
+    withdraw = method(lambda: limits.withdraw)
+    renewal = static(lambda: limits.renewal)
+    note_renewal = static(lambda: limits.note_renewal)
+    renew_gates = method(lambda: limits.renew_gates)
+    outdated = method(lambda: limits.outdated)
+
+    occupied = static(lambda: admission.occupied)
+    free_jobs = method(lambda: admission.free_jobs)
+    ahead = static(lambda: admission.ahead)
+    held_groups = static(lambda: admission.held_groups)
+    held_between = static(lambda: admission.held_between)
+    held_in = static(lambda: admission.held_in)
+    cost_arguments = static(lambda: admission.cost_arguments)
+    withdraw_groups = method(lambda: admission.withdraw_groups)
+    next_starts = method(lambda: admission.next_starts)
+
+    react = method(lambda: redrive.react)
+    redrive = method(lambda: redrive.redrive)
+    discard = method(lambda: redrive.discard)
+    count_dead = method(lambda: redrive.count_dead)
+    next_dead = static(lambda: redrive.next_dead)
+    named_dead = method(lambda: redrive.named_dead)
+    place_of = method(lambda: redrive.place_of)
+
+    add_clean_ups = method(lambda: on_cancel.add_clean_ups)
+
+    recorded = static(lambda: backfill.recorded)
+    kept_seconds = static(lambda: backfill.kept_seconds)
+    add_fills = method(lambda: backfill.add_fills)
+
+    keep_mailbox = method(lambda: mailboxes.keep_mailbox)
+    drop_mailbox = static(lambda: mailboxes.drop_mailbox)
+    post = method(lambda: mailboxes.post)
+    take_letters = method(lambda: mailboxes.take_letters)
+    count_letters = method(lambda: mailboxes.count_letters)
+    queue_length = method(lambda: mailboxes.queue_length)
+    note_starts = static(lambda: mailboxes.note_starts)
+    has_started = static(lambda: mailboxes.has_started)
+
+    append_entries = method(lambda: streams.append_entries)
+    stream_totals = method(lambda: streams.stream_totals)
+    stream_entries = static(lambda: streams.stream_entries)
+    stream_pages = static(lambda: streams.stream_pages)
+
+    earlier_runs = method(lambda: begin_and_end.earlier_runs)
+    begin = method(lambda: begin_and_end.begin)
+    lock_starts = method(lambda: begin_and_end.lock_starts)
+    write_starts = static(lambda: begin_and_end.write_starts)
+    keep_starts = static(lambda: begin_and_end.keep_starts)
+    latest_starts = method(lambda: begin_and_end.latest_starts)
+    settle = method(lambda: begin_and_end.settle)
+    compare = method(lambda: begin_and_end.compare)
+
+    claim = method(lambda: claim.claim)
+    next_due = static(lambda: claim.next_due)
+
+    fire = method(lambda: fire_schedules.fire)
+    settle_ticks = method(lambda: fire_schedules.settle_ticks)
+
+    listen = method(lambda: notifications.listen)
+
+    events = method(lambda: events.events)
+    next_events = static(lambda: events.next_events)
+
+    keep_recipients = method(lambda: recipients.keep_recipients)
+    due_recipients = method(lambda: recipients.due_recipients)
+
+    sweep = method(lambda: sweep.sweep)
+    redispatch = method(lambda: sweep.redispatch)
+
+    lock_expected = method(lambda: overdue.lock_expected)
+    expecting = static(lambda: overdue.expecting)
+    write_expected = static(lambda: overdue.write_expected)
+    add_overdue_events = method(lambda: overdue.add_overdue_events)
+
+    keep_house = method(lambda: housekeeping.keep_house)
 
 
 def _begin(connection: sa.Connection) -> None:

@@ -1,4 +1,4 @@
-"""The functions of a store's parts load on first use, and then are plain attributes of its class."""
+"""The functions of a store's modules load on first use, and then are plain attributes of its class."""
 
 import subprocess
 import sys
@@ -7,28 +7,32 @@ from unittest import mock
 import pytest
 from rota.sched.store import first_use
 from rota.sched.store.postgres.store import PostgresStore
-from rota.sched.store.sql import changes, needs
+from rota.sched.store.sql import needs
 
 
 @pytest.fixture
 def owner(monkeypatch):
-    monkeypatch.setattr(first_use, "_owners", [])
+    monkeypatch.setattr(first_use, "_methods", [])
 
-    @first_use.with_parts("rota.sched.store.sql", "changes needs")
     class Owner:
-        def cancel(self):
-            return "its own"
+        unfit = first_use.static(lambda: needs.unfit)
+        lock_edges = first_use.method(lambda: needs.lock_edges)
 
     return Owner
 
 
 def test_a_function_takes_the_place_of_its_placeholder(owner):
     store = owner()
-    assert (store.unfit, store.lock_edges.__self__, store.lock_job.__module__) == (needs.unfit, store, changes.__name__)
+    assert (store.unfit, store.lock_edges.__self__) == (needs.unfit, store)
     assert (vars(owner)["unfit"].__func__, vars(owner)["lock_edges"]) == (needs.unfit, needs.lock_edges)
-    assert store.cancel() == "its own"
-    with pytest.raises(AttributeError, match="no part of Owner has the function claim"):
-        store.claim()
+
+
+def test_a_subclass_overrides_a_method_and_calls_it(owner):
+    class Own(owner):
+        def unfit(self):
+            return "its own", super().unfit
+
+    assert [Own().unfit(), Own().unfit()] == [("its own", needs.unfit)] * 2
 
 
 def test_a_patch_of_the_class_ends(owner):
