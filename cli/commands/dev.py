@@ -165,7 +165,7 @@ async def _run_in_bridge(changes: int, results: int | None, *members: Any) -> st
     return await _run(changes, *members)
 
 
-def _migrate(store: Any) -> None:
+def _migrate(store: Store) -> None:
     store.migrate()
     if done := store.keep_users_tables():
         output.complain(done)

@@ -16,6 +16,7 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs import waiters
 from rota.sched.store.transaction import Steps, transaction
 lazy from rota.cli.web.connections import Desk, Reader
+lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.views import JobView, Row
 
 SHOWN = 50
@@ -80,7 +81,7 @@ async def members(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
 
 
 @transaction(reads=True)
-def _count(store: Any, target: str, named: int, call: str = "") -> Steps[tuple[str, waiters.Counted, Row]]:
+def _count(store: Store, target: str, named: int, call: str = "") -> Steps[tuple[str, waiters.Counted, Row]]:
     check_target(target)
     job = yield from find_job(store, target)
     if call and call not in {each.id for each in (yield from store.calls_of([job]))}:

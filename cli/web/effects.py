@@ -15,6 +15,7 @@ from rota.sched.model.step_redrives import repeated
 from rota.sched.store.common.redrive_rules import with_refusals
 from rota.sched.store.transaction import Steps, transaction
 lazy from rota.cli.web.connections import Desk, Query
+lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.status import StatusView
 lazy from rota.sched.store.views import JobView, Row
 
@@ -66,7 +67,7 @@ def _of_family(view: JobView, do: str) -> Iterator[str]:
 
 
 @transaction(reads=True)
-def _from_step(store: Any, run: Row, name: str) -> Steps[list[str]]:
+def _from_step(store: Store, run: Row, name: str) -> Steps[list[str]]:
     """Says which steps and children a redrive from a step repeats. Raises UsageError if the run has no such step."""
     rows = yield from store.steps_of(RunKey(run["job_id"], run["scheduled_for"]))
     if not (names := {*repeated(rows, name)}):

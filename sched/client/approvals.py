@@ -105,7 +105,7 @@ def deciding(store: Store, target: str, given: Decision, sender: str, connection
 
 
 @transaction(reads=True)
-def _read(store: Any, runs: Sequence[RunKey]) -> Steps[tuple[str, list[ApprovalWait]]]:
+def _read(store: Store, runs: Sequence[RunKey]) -> Steps[tuple[str, list[ApprovalWait]]]:
     return rfc3339((yield from store.clock())), (yield from approval_waits(store, runs))
 
 

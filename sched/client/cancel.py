@@ -182,7 +182,7 @@ def _walk(tally: _Tally, kinds: Sequence[RowKind]) -> Plan[Cancelled]:
 class _Tally:
     """The cancels of one request so far. `more` is true once the limit has kept one from happening."""
 
-    store: Any
+    store: Store
     which: Filter
     cancel: Canceller
     limit: int | None
@@ -271,7 +271,7 @@ def _name(target: Target) -> str:
     return "@".join(filter(None, target))
 
 
-def _if_it_matches(store: Any, row: Row, which: Filter, cancel: Transaction[Cancelled]) -> Transaction[Cancelled]:
+def _if_it_matches(store: Store, row: Row, which: Filter, cancel: Transaction[Cancelled]) -> Transaction[Cancelled]:
     """Wraps a cancel so that it checks the filter again, because the job may have changed since its page was read."""
 
     def steps() -> Steps[Cancelled]:

@@ -7,7 +7,6 @@ gives the next job of its order key the turn. So parents and waiters go first, a
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any
 
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import split_run
@@ -15,6 +14,7 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import above, top_down
 from rota.sched.store.transaction import Steps, transaction
 lazy from rota.sched.model.order import Place
+lazy from rota.sched.store.protocol import Store
 
 
 @dataclass
@@ -40,7 +40,7 @@ class Dependents:
         return [*(job for job in ids if job not in tied), *(job for job in tied if job in ids)]
 
 
-def dependents_of(store: Any, ids: Sequence[str]) -> Steps[Dependents]:
+def dependents_of(store: Store, ids: Sequence[str]) -> Steps[Dependents]:
     """Reads all that waits for these jobs, at any height, and the places of both."""
     dependents = Dependents()
     seen = level = {*ids}
@@ -58,7 +58,7 @@ def dependents_of(store: Any, ids: Sequence[str]) -> Steps[Dependents]:
 
 
 @transaction(reads=True)
-def in_cancel_order(store: Any, targets: Sequence[str]) -> Steps[list[str]]:
+def in_cancel_order(store: Store, targets: Sequence[str]) -> Steps[list[str]]:
     """Sorts the names of jobs and runs. Unrelated ones keep their order, also if they name nothing."""
     ids: dict[str, str] = {}
     for target in targets:

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import chain, repeat
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from rota.sched.base.arguments import check_flags
 from rota.sched.base.durations import seconds_between
@@ -88,7 +88,7 @@ def _waiters_below(store: Store, job: str, *, deep: bool) -> Steps[list[str]]:
 class Canceller(NamedTuple):
     """Makes the transactions of a cancel. `borrowed`: they run in the caller's transaction."""
 
-    store: Any
+    store: Store
     change: Cancel
     borrowed: bool = False
 
@@ -184,7 +184,7 @@ def outlasting_begun(store: Store, which: Filter, paused_at: str | None = None) 
 
 
 @transaction()
-def _pause_member(store: Any, change: Pause | Resume, job_id: str) -> Steps[PauseResult]:
+def _pause_member(store: Store, change: Pause | Resume, job_id: str) -> Steps[PauseResult]:
     """Pauses or resumes one member.
 
     An AMQP user may always undo its own pause, even without rights on the member. Pausing a waiter also pauses the
@@ -199,7 +199,7 @@ def _pause_member(store: Any, change: Pause | Resume, job_id: str) -> Steps[Paus
 
 
 @transaction()
-def _pause_part(store: Any, owner: str, change: Pause | Resume, job_id: str) -> Steps[PauseResult]:
+def _pause_part(store: Store, owner: str, change: Pause | Resume, job_id: str) -> Steps[PauseResult]:
     """Pauses a part in the name of the job `owner`, or ends such a pause. A resume leaves the pauses of others alone."""
     if isinstance(change, Resume):
         found = yield from store.lock_pause(job_id, queue=False)
@@ -264,7 +264,7 @@ def _in_order[T](
     return done
 
 
-def forbidden_below(store: Any, target: str, sender: Sender | None, without: Collection[str]) -> Plan[int]:
+def forbidden_below(store: Store, target: str, sender: Sender | None, without: Collection[str]) -> Plan[int]:
     """Counts the unfinished members at all depths that an AMQP user may not change."""
 
     @transaction(reads=True)

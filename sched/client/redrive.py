@@ -90,7 +90,7 @@ def selecting(
     return (yield from by_task_name(store, chosen))
 
 
-def judging(store: Any, runs: Sequence[Row]) -> Plan[list[Row]]:
+def judging(store: Store, runs: Sequence[Row]) -> Plan[list[Row]]:
     """Adds `refusal` to each dead run: the reason why a redrive would fail now, or None (see `with_refusals`)."""
     if not runs:
         return []

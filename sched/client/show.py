@@ -67,7 +67,7 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
 
 
 @transaction(reads=True)
-def _first_known(store: Any, ids: Sequence[str]) -> Steps[str | None]:
+def _first_known(store: Store, ids: Sequence[str]) -> Steps[str | None]:
     unfit = yield from store.unfit(ids)
     return next((job_id for job_id in ids if unfit.get(job_id) != UNKNOWN), None)
 

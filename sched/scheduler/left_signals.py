@@ -9,13 +9,13 @@ import logging
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from rota.sched.base.errors import Unreachable
 from rota.sched.store.common.start_signals import follow_key
 from rota.sched.store.common.submit import submit_one
 from rota.sched.store.transaction import transaction
-lazy from rota.sched.store.protocol import AsyncLink
+lazy from rota.sched.store.protocol import AsyncLink, Store
 
 log = logging.getLogger(__name__)
 
@@ -33,7 +33,7 @@ class Scanned(NamedTuple):
     busy: bool = False
 
 
-async def step(store: Any, link: AsyncLink, after: str | None) -> Scanned:
+async def step(store: Store, link: AsyncLink, after: str | None) -> Scanned:
     """Passes on the signals in one page."""
     rows = await link.run(
         transaction(pinned=True, single=True, again=True, reads=True)(store.signalled_jobs)(after, PAGE)
@@ -49,7 +49,7 @@ async def step(store: Any, link: AsyncLink, after: str | None) -> Scanned:
     return Scanned(rows[-1][0] if sum(signals for *_, signals in rows) >= PAGE else None, passed, busy or passed)
 
 
-async def scan(store: Any, link: AsyncLink, pause: Callable[[float], Awaitable[None]]) -> None:
+async def scan(store: Store, link: AsyncLink, pause: Callable[[float], Awaitable[None]]) -> None:
     """Scans until it is cancelled. `pause` sleeps between two scans."""
     after = None
     while True:

@@ -110,7 +110,7 @@ class Statements(Protocol):
     def jobs_between(self, span: IdRange) -> Steps[Sequence[str]]:
         """Up to five ids of jobs in this range, in order. Also finds jobs that have ended, by their runs."""
 
-    def permitted(self, sender: Sender, job_id: str) -> Steps[bool]:
+    def permitted(self, sender: Sender | None, job_id: str) -> Steps[bool]:
         """Whether the sender has the required rights on a job or on any of its remaining runs."""
 
     # For held runs (`common/limits/admission.py`).

@@ -23,6 +23,7 @@ from rota.sched.store.transaction import Steps, Work, transaction
 from rota.sched.store.views import Filter
 from rota.workers.attempts.judge_attempt import TooEarly
 lazy from rota.sched.model.steps import Step
+lazy from rota.sched.store.protocol import Store
 lazy from rota.workers.attempts.attempt import Attempt
 lazy from rota.workers.commits.connection_pools import Pools
 
@@ -38,7 +39,7 @@ def prepare(attempt: Attempt, pools: Pools, arguments: dict[str, Any], *, awaite
 
 
 @transaction(reads=True)
-def _finished_work(store: Any, cancelled: Mapping[str, Any]) -> Steps[dict[str, Any]]:
+def _finished_work(store: Store, cancelled: Mapping[str, Any]) -> Steps[dict[str, Any]]:
     key = RunKey(cancelled["job_id"], cancelled["scheduled_for"])
     rows = sorted((yield from store.steps_of(key)), key=lambda row: (not row.ended_at, row.ended_at, row.number))
     if not (yield from store.rows("history", Filter(jobs=[key.job_id], tick=key.scheduled_for, limit=1))):
@@ -48,7 +49,7 @@ def _finished_work(store: Any, cancelled: Mapping[str, Any]) -> Steps[dict[str, 
     steps, children = {}, defaultdict[str, list[Outcome]](list)
     for row in rows:
         if row.call_id:
-            found = outcomes_of(row.result) if row.ended_at and not row.call_of else None
+            found = outcomes_of(str(row.result)) if row.ended_at and not row.call_of else None
             if found is None or not _all_succeeded(found):
                 yield from _await_children(store, row.call_id, cancelled["cancelled_at"])
             children[row.name] += (found := found or (yield from _outcomes(store, row.call_id)))
@@ -69,7 +70,7 @@ def _is_single(call: Step, children: Sequence[Outcome]) -> bool:
     return len(children) == 1 and json.loads(call.fingerprints or "[0]") == [0]
 
 
-def _await_children(store: Any, call_id: str, since: str) -> Steps[None]:
+def _await_children(store: Store, call_id: str, since: str) -> Steps[None]:
     """A dead job has stopped, so it holds up nothing. Nor does a child that runs on for other jobs."""
     states = yield from left_of(store, call_id, (*OPEN, *OUTCOMES))
     awaited = [f"job {job} has not stopped" for job, state in states.items() if state in OPEN]
@@ -81,7 +82,7 @@ def _await_children(store: Any, call_id: str, since: str) -> Steps[None]:
         raise TooEarly(min(max(SOONEST, age / 4), LATEST), why)
 
 
-def _outcomes(store: Any, call_id: str) -> Steps[list[Outcome]]:
+def _outcomes(store: Store, call_id: str) -> Steps[list[Outcome]]:
     found, after = list[Outcome](), (call_id, *START[1:])
     while rows := (yield from store.member_rows(after, RESULT_PAGE, results=True)):
         for place, job_id, state, reason, result in rows:

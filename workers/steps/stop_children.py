@@ -1,7 +1,6 @@
 """Cancels the jobs that exist only for a call which has failed or was cancelled, and waits until they have stopped."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from rota.sched.model.attempts import entry
 from rota.sched.model.edits import Cancel
@@ -9,6 +8,7 @@ from rota.sched.store.common.needs.graph import left_of
 from rota.sched.store.transaction import Steps as Statements
 from rota.sched.store.transaction import Work, transaction
 from rota.workers.attempts.attempt import Halt
+lazy from rota.sched.store.protocol import Store
 lazy from rota.workers.steps.call import Call
 lazy from rota.workers.steps.step_state import StepState
 
@@ -27,7 +27,7 @@ def of_cancelled_calls(steps: StepState, call: Call) -> Work[None]:
 
 def stop(steps: StepState, call: Call, call_id: str, why: str) -> Work[None]:
     """Cancels the jobs that exist only for a call. Waits for those that are running, because they may yet succeed."""
-    store: Any = steps.store
+    store: Store = steps.store
     change, ended = Cancel(f"job {steps.attempt.run.key.job_id}", why, running=True), set[str]()
 
     @transaction()

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from itertools import islice
-from typing import Any
 
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import key_or_run, split_run
@@ -223,7 +222,7 @@ def _with_first_job(store: Store, view: JobView, status: StatusView, reasons: li
     return reasons
 
 
-def _judged(store: Any, view: JobView) -> Plan[JobView]:
+def _judged(store: Store, view: JobView) -> Plan[JobView]:
     """Adds `refusal` and `redrive` (`with_redrives`) to dead runs, and `replaced_by` to live and dead runs."""
     if view.dead:
         view = replace(view, dead=(yield transaction(reads=True)(with_redrives)(store, view.dead)))
@@ -271,7 +270,7 @@ def _of_children(store: Store, view: JobView, status: StatusView, depth: int = 0
 
 
 @transaction(reads=True)
-def _follow(store: Any, member: str) -> Steps[str]:
+def _follow(store: Store, member: str) -> Steps[str]:
     """Descends from a member to a job that does not merely wait for others, and returns its id.
 
     It reads one level at a time, because a chain can be long.

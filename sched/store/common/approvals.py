@@ -1,7 +1,7 @@
 """Collects the answers of a wait for approvals, and reads such waits (`sched/model/approvals.py`)."""
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from rota.sched.base.storable import loads
 from rota.sched.model.approvals import Request
@@ -37,7 +37,7 @@ def collect(store: Store, key: RunKey, wait: Step, asking: Asking, *, over: bool
     return wait
 
 
-def approval_waits(store: Any, runs: Sequence[RunKey]) -> Steps[list[ApprovalWait]]:
+def approval_waits(store: Store, runs: Sequence[RunKey]) -> Steps[list[ApprovalWait]]:
     """The waits for approvals of some runs, also those that have ended."""
     waits: dict[tuple[RunKey, str], ApprovalWait] = {}
     for run, token, begun_at, until, listens, checkpoint, value in (yield from store.requests_of(runs)) if runs else ():

@@ -7,7 +7,7 @@ under the same lock before it sleeps. So it either sees that the call is over, o
 """
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Refused
@@ -21,7 +21,7 @@ from rota.sched.store.common.needs.graph import ANY_NUMBER, above, drop_children
 from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, blocked_by_dead, summary
 from rota.sched.store.common.submit import all_or_none, submit_jobs
 from rota.sched.store.transaction import Steps, transaction
-from rota.sched.store.views import Filter, Row
+from rota.sched.store.views import Filter, Row, RowKind
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.model.steps import Step, Wait
 lazy from rota.sched.store.protocol import Store
@@ -147,7 +147,7 @@ def _pause_with(store: Store, parent: RunKey, children: Sequence[str]) -> Steps[
 
 
 def _refuse_waiting_for_itself(
-    store: Any, parent: str, call_id: str, new: Sequence[NewJob], known: Sequence[str]
+    store: Store, parent: str, call_id: str, new: Sequence[NewJob], known: Sequence[str]
 ) -> Steps[None]:
     """known: the children that have existed before the call."""
     waiting, level = {parent}, {parent}
@@ -199,21 +199,21 @@ def _outcomes(store: Store, row: Step, calls: Calls, *, late: bool) -> Steps[lis
 
 @transaction(reads=True)
 def news_for_waits(
-    store: Any, key: RunKey, most: int, ids: Sequence[str]
+    store: Store, key: RunKey, most: int, ids: Sequence[str]
 ) -> Steps[tuple[str, list[tuple[str, str]], dict[str, str]]]:
     """The store's time, a run's `first_signals`, and for each of the calls `ids` that is over, the end of its last child."""
     found = {}
     for call_id in sorted({*ids} - {*((yield from store.still_open(ids)) if ids else ())}):
         states = yield from store.member_states(call_id, MOST_CHILDREN)
-        children, times = [job_id for _, some in states.values() for job_id in some], []
-        for kind, column in (("history", "ended_at"), ("dead", "died_at")):
-            times += [row[column] for row in (yield from rows_of(store, kind, children))]
+        children = [job_id for _, some in states.values() for job_id in some]
+        times = [row["ended_at"] for row in (yield from rows_of(store, "history", children))]
+        times += [row["died_at"] for row in (yield from rows_of(store, "dead", children))]
         found[call_id] = max(times, default="")
     signals = yield from store.first_signals(key, most)
     return rfc3339((yield from store.clock())), signals, found
 
 
-def rows_of(store: Any, kind: str, ids: Sequence[str]) -> Steps[list[Row]]:
+def rows_of(store: Store, kind: RowKind, ids: Sequence[str]) -> Steps[list[Row]]:
     """The rows of any number of jobs in one list."""
     found = []
     for n in range(0, len(ids), PAGE):
@@ -222,7 +222,7 @@ def rows_of(store: Any, kind: str, ids: Sequence[str]) -> Steps[list[Row]]:
 
 
 @transaction(reads=True)
-def family(store: Any, job_id: str, steps: Sequence[Row]) -> Steps[tuple[list[Row], list[Row]]]:
+def family(store: Store, job_id: str, steps: Sequence[Row]) -> Steps[tuple[list[Row], list[Row]]]:
     """For a job's view, its steps with the `children` of each call, and the calls whose child it is."""
     shown = []
     for step in steps:

@@ -15,6 +15,7 @@ from rota.sched.model.job import JobRef, NewJob
 from rota.sched.model.policy import stored_field, to_columns
 from rota.sched.store.common.start_signals import receipt
 from rota.sched.timing.schedule import Once
+lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Steps
 
 
@@ -30,7 +31,7 @@ class Unbegun(NamedTuple):
     paused: bool = False
 
 
-def with_deadline(store: Any, job: NewJob, *, repeated: bool) -> Steps[NewJob | JobRef]:
+def with_deadline(store: Store, job: NewJob, *, repeated: bool) -> Steps[NewJob | JobRef]:
     """Returns the job with its real time. Returns the job that waits instead, if that has taken over its arguments."""
     assert job.max_delay is not None
     assert isinstance(job.when, Once)
@@ -47,7 +48,7 @@ def with_deadline(store: Any, job: NewJob, *, repeated: bool) -> Steps[NewJob | 
         policy=replace(job.policy, first_submit=first), when=Once(at=deadline) if deadline < due else job.when
     )
     alike = waiting and waiting[3:] == (job.handler, job.queue, job.tenant, False)
-    if not (waiting and alike and deadline <= now) or stored_field(waiting.policy, "expires"):
+    if not (former and waiting and alike and deadline <= now) or stored_field(waiting.policy, "expires"):
         return job
     if (yield from store.edges_to([former])):
         return job  # its parent or waiter would otherwise get the result for other arguments
@@ -57,7 +58,7 @@ def with_deadline(store: Any, job: NewJob, *, repeated: bool) -> Steps[NewJob | 
     return JobRef(former, duplicate=False)
 
 
-def _unbegun(store: Any, job_id: str) -> Steps[Unbegun | None]:
+def _unbegun(store: Store, job_id: str) -> Steps[Unbegun | None]:
     if (row := (yield from store.lock_job(job_id, None))) is None:
         run: Unbegun | None = yield from store.lock_unbegun(job_id)
         return run

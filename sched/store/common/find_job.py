@@ -5,7 +5,6 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound, Refused
@@ -81,7 +80,7 @@ def _find_for(store: Store, text: str, sender: Sender) -> Steps[str]:
     )
 
 
-def _jobs_of_task(store: Any, key: str) -> Steps[Sequence[str]]:
+def _jobs_of_task(store: Store, key: str) -> Steps[Sequence[str]]:
     """Like `jobs_with_key`, but follows a hosted task whose job has ended.
 
     Its retries and further sends get the first free one of the keys `ID`, `ID#2` and so on. So this returns the first of
@@ -106,7 +105,7 @@ def _jobs_of_task(store: Any, key: str) -> Steps[Sequence[str]]:
 # Labels for lists. Their cost depends on the length of the list, and not on the size of the store.
 
 
-def describe(store: Any, rows: Sequence[Row]) -> Steps[list[Row]]:
+def describe(store: Store, rows: Sequence[Row]) -> Steps[list[Row]]:
     """Adds `label` to jobs or runs: the name or key of the job, if it is known.
 
     A run that waits for limits (state `held`) also gets `waits`, which names these limits. Unlike in `rota show`,
@@ -127,7 +126,7 @@ def describe(store: Any, rows: Sequence[Row]) -> Steps[list[Row]]:
     return found
 
 
-def add_recovered(store: Any, rows: Sequence[Row]) -> Steps[None]:
+def add_recovered(store: Store, rows: Sequence[Row]) -> Steps[None]:
     """Adds `recovered` to the runs that have died of a child, if each child of that call has succeeded or is live by now.
 
     It is `succeeded` or `live`. The run's reason only says what was true at its death.

@@ -12,7 +12,6 @@ lines that these steps have missed.
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any
 
 from rota.sched.base.errors import Refused
 from rota.sched.model.job import NewJob
@@ -80,7 +79,7 @@ def _members_first(jobs: Sequence[NewJob]) -> list[NewJob]:
 
 
 def refuse_later_members(
-    store: Any, waiters: Collection[str], new: Sequence[NewJob], stored: Collection[str]
+    store: Store, waiters: Collection[str], new: Sequence[NewJob], stored: Collection[str]
 ) -> Steps[None]:
     """Raises Refused if a job that is added to the `needs` of a *batch* could itself have to wait for that batch.
 
@@ -104,14 +103,14 @@ def refuse_later_members(
 # Dead jobs.
 
 
-def is_ahead(store: Any, job_id: str, other: str) -> Steps[bool]:
+def is_ahead(store: Store, job_id: str, other: str) -> Steps[bool]:
     """Whether both jobs are in the same line, and `job_id` is ahead of `other`."""
     places = {place.job_id: place for place in (yield from store.places_of([job_id, other]))}
     mine, its = places.get(job_id), places.get(other)
     return bool(mine and its and mine.order_key == its.order_key and mine.position < its.position)
 
 
-def after_redrive(store: Any, keys: Mapping[str, str]) -> Steps[None]:
+def after_redrive(store: Store, keys: Mapping[str, str]) -> Steps[None]:
     """Puts redriven jobs back into their lines.
 
     A job that still has its place keeps it. A job that left its line when it died goes to the end. But if other jobs

@@ -12,7 +12,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from operator import attrgetter
-from typing import Any
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound, Refused
@@ -111,7 +110,7 @@ def _take(
     return batch, written
 
 
-def _forget(store: Any, key: RunKey, names: Sequence[str], step: str | None) -> Steps[list[RunKey]]:
+def _forget(store: Store, key: RunKey, names: Sequence[str], step: str | None) -> Steps[list[RunKey]]:
     """Deletes the rows that a run repeats from `step`. Returns the dead children that it discards with them."""
     discarded, rows = [], (yield from store.steps_of(key))
     for row in rows:
@@ -132,14 +131,14 @@ def _stopped(store: Store, keys: Sequence[RunKey]) -> Steps[set[RunKey]]:
     return found
 
 
-def _go_on_by_name(store: Any, key: RunKey) -> Steps[None]:
+def _go_on_by_name(store: Store, key: RunKey) -> Steps[None]:
     latest, now = max((row.number for row in (yield from store.steps_of(key))), default=0), (yield from store.clock())
     note = leaving_out(BY_NAME, latest, met=[])._replace(begun_at=rfc3339(now))
     yield from store.write_wait(key, note, renews=False)
 
 
 def _redrive_children(
-    store: Any, written: dict[RunKey, datetime], which: DeadFilter, how: Redrive, batch: DeadResult
+    store: Store, written: dict[RunKey, datetime], which: DeadFilter, how: Redrive, batch: DeadResult
 ) -> Steps[None]:
     """Redrives the dead children that redriven runs wait for, at all depths, and reports the jobs below them that stay dead.
 
@@ -161,7 +160,7 @@ def _redrive_children(
         leave(batch, [key], below[key])
 
 
-def _take_along(store: Any, which: DeadFilter, how: Redrive, batch: DeadResult) -> Steps[None]:
+def _take_along(store: Store, which: DeadFilter, how: Redrive, batch: DeadResult) -> Steps[None]:
     rest = which if which.keys else None
     while rest:
         done = yield from store.redrive(rest, Redrive(how.by, first=how.first, still_wanted=how.still_wanted)).steps()
@@ -199,7 +198,7 @@ def _read(
     return (yield from _with_all_args(store, rows)) if how and (how.args or how.arg) else rows
 
 
-def _up_to_first_parent(store: Any, rows: Sequence[DeadRow]) -> Steps[Sequence[DeadRow]]:
+def _up_to_first_parent(store: Store, rows: Sequence[DeadRow]) -> Steps[Sequence[DeadRow]]:
     """Ends a batch after a run that has an open call.
 
     The call's timeout counts from when that run is due. So its children must not wait behind the runs that a rate makes due later.

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
-from typing import Any
 
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.ids import RunKey
@@ -25,7 +24,7 @@ lazy from rota.sched.store.transaction import Steps
 
 
 def choose(
-    store: Any, rows: Sequence[DeadRow], which: DeadFilter, how: Redrive | None, batch: DeadResult
+    store: Store, rows: Sequence[DeadRow], which: DeadFilter, how: Redrive | None, batch: DeadResult
 ) -> Steps[tuple[dict[RunKey, list[str]], list[RunKey]]]:
     """Puts rows into `batch.runs` up to the limit, or into `batch.left`. A refused run leaves its place to the next one.
 
@@ -90,7 +89,7 @@ def not_dead(key: RunKey, place: str | None) -> Refusal:
 
 
 def _judge(
-    store: Any, rows: Sequence[DeadRow], which: DeadFilter, how: Redrive | None, batch: DeadResult
+    store: Store, rows: Sequence[DeadRow], which: DeadFilter, how: Redrive | None, batch: DeadResult
 ) -> Steps[None]:
     """Applies the rules that concern only the run and its job. A discard also takes a run whose tick is live or has taken effect."""
     misfits = (yield from _misfits(store, rows, how)) if how else {}
@@ -110,7 +109,7 @@ def _judge(
     batch.runs = [row.key for row in rows if row.key not in batch.left]
 
 
-def _misfits(store: Any, rows: Sequence[DeadRow], how: Redrive) -> Steps[dict[DeadRow, Refusal]]:
+def _misfits(store: Store, rows: Sequence[DeadRow], how: Redrive) -> Steps[dict[DeadRow, Refusal]]:
     """The runs whose handler cannot take their new arguments, with the reason.
 
     Does not check a handler if no worker has announced it, or if several apps have it.
@@ -126,7 +125,7 @@ def _misfits(store: Any, rows: Sequence[DeadRow], how: Redrive) -> Steps[dict[De
     return misfits
 
 
-def _leave_to_parents(store: Any, runs: Sequence[RunKey], which: DeadFilter, batch: DeadResult) -> Steps[None]:
+def _leave_to_parents(store: Store, runs: Sequence[RunKey], which: DeadFilter, batch: DeadResult) -> Steps[None]:
     """With new arguments or from a step, only its parent may redrive a job if the request selects both, in any batches.
 
     On its own, the job could get other arguments than its call has, or run just before its parent calls it anew. The client
@@ -143,7 +142,7 @@ def _leave_to_parents(store: Any, runs: Sequence[RunKey], which: DeadFilter, bat
         leave(batch, [key], given_up.get(key) or refusal("with_parent", parent=parent.job_id))
 
 
-def comes_later(store: Any, run: RunKey, which: DeadFilter) -> Steps[bool]:
+def comes_later(store: Store, run: RunKey, which: DeadFilter) -> Steps[bool]:
     """Whether a later batch selects a run."""
     for name in (key.job_id for key in which.keys if key.scheduled_for == run.scheduled_for):
         with suppress(Refused):
@@ -155,20 +154,20 @@ def comes_later(store: Any, run: RunKey, which: DeadFilter) -> Steps[bool]:
     return any(row.matches and row.key == run for row in rows)
 
 
-def _leave_unfit(store: Any, batch: DeadResult, how: Redrive, *, named: bool = False) -> Steps[None]:
+def _leave_unfit(store: Store, batch: DeadResult, how: Redrive, *, named: bool = False) -> Steps[None]:
     """Only a user who names a run can want it after its parent has gone on. A filter would take all such runs."""
     for key, why in (yield from unfit_for_redrive(store, set(batch.runs))).items():
         if not (named and how.still_wanted and why.kind == "left_half_done"):
             leave(batch, [key], why)
 
 
-def _leave_risky(store: Any, rows: Sequence[DeadRow], batch: DeadResult, how: Redrive) -> Steps[None]:
+def _leave_risky(store: Store, rows: Sequence[DeadRow], batch: DeadResult, how: Redrive) -> Steps[None]:
     if (chosen := {*batch.runs}) and not how.still_wanted:
         for key, why in (yield from risky(store, [row for row in rows if row.key in chosen], how)).items():
             leave(batch, [key], why)
 
 
-def _steps_to_repeat(store: Any, batch: DeadResult, how: Redrive) -> Steps[dict[RunKey, list[str]]]:
+def _steps_to_repeat(store: Store, batch: DeadResult, how: Redrive) -> Steps[dict[RunKey, list[str]]]:
     """The steps that a redrive from a step repeats in each run. Moves the runs without that step to `batch.left`."""
     found, name = {}, str(how.from_step)
     for key in batch.runs:

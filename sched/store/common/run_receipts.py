@@ -8,7 +8,7 @@ That does not apply to a job with a key, which a cancelled job keeps.
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from rota.sched.base import sealing
 from rota.sched.base.errors import Refused
@@ -19,6 +19,7 @@ from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.sched.store.views import Filter
 from rota.sched.timing.schedule import Once
 lazy from rota.sched.base.ids import RunKey
+lazy from rota.sched.store.protocol import Store
 
 SNOOZE = "snooze"
 """The key of the receipt that has the fence of a run's latest snooze. It is part of the keys of the run's other receipts."""
@@ -37,7 +38,7 @@ class Receipts(NamedTuple):
     texts: Mapping[str, str]
     first: bool
 
-    def keys(self, store: Any, ids: Sequence[str]) -> Steps[dict[str, str]]:
+    def keys(self, store: Store, ids: Sequence[str]) -> Steps[dict[str, str]]:
         snooze = "" if self.first else (yield from store.read_receipt(self.run, SNOOZE)) or ""
         keys = {}
         for each in ids:
@@ -54,7 +55,7 @@ def _digest(text: str) -> str:
 
 
 def submit_once(
-    store: Any, jobs: Sequence[NewJob], receipts: Receipts | None, **how: bool
+    store: Store, jobs: Sequence[NewJob], receipts: Receipts | None, **how: bool
 ) -> Transaction[list[JobRef]]:
     """Stores all jobs or none, except those that an earlier attempt has stored."""
     submit = all_or_none(submit_jobs(store, jobs, **how))
@@ -91,7 +92,7 @@ def submit_once(
     return replace(submit, steps=steps, single=False)
 
 
-def signal_once(store: Any, send: Transaction[Signalled], receipts: Receipts | None) -> Transaction[Signalled]:
+def signal_once(store: Store, send: Transaction[Signalled], receipts: Receipts | None) -> Transaction[Signalled]:
     """Sends a signal, unless an earlier attempt has."""
     if receipts is None:
         return send
@@ -108,6 +109,6 @@ def signal_once(store: Any, send: Transaction[Signalled], receipts: Receipts | N
 
 
 @transaction(pinned=True)
-def start_afresh(store: Any, run: RunKey, fence: int) -> Steps[None]:
+def start_afresh(store: Store, run: RunKey, fence: int) -> Steps[None]:
     """Makes the receipts of a run so far void."""
     yield from store.keep_receipts(run, {SNOOZE: str(fence)}, replace=True)

@@ -12,7 +12,6 @@ case a later deploy brings them back.
 """
 
 from collections.abc import Sequence
-from typing import Any
 
 from rota.sched.base.durations import shifted
 from rota.sched.base.ids import RunKey, id_range
@@ -110,7 +109,7 @@ def keep_calls(  # noqa: PLR0913 - one request
 
 
 def with_signals(
-    store: Any, submit: Transaction[list[JobRef]], jobs: Sequence[tuple[RunKey, NewJob]], fence: int | None = None
+    store: Store, submit: Transaction[list[JobRef]], jobs: Sequence[tuple[RunKey, NewJob]], fence: int | None = None
 ) -> Transaction[list[JobRef]]:
     """Returns a submit in which a job that takes over the key of its submitting run also gets that run's unread signals.
 

@@ -19,6 +19,7 @@ from rota.sched.store.common.backfill import next_batch
 from rota.sched.store.common.steps import decide
 from rota.sched.timing.schedule import every
 lazy from rota.sched.store.conformance.testbed import House
+lazy from rota.sched.store.protocol import Store
 
 _HOUR = 3600.5
 """A little more than the interval, so that exactly one tick becomes due."""
@@ -29,7 +30,7 @@ class _Outage:
 
     def __init__(self, house: House) -> None:
         self.house = house
-        self.store: Any = house.store
+        self.store: Store = house.store
         self.scheduler, self.worker = house.join(), house.join("worker")
 
     def happen(self, own: Policy = NO_POLICY, **policies: Any) -> None:

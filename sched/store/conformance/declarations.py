@@ -7,7 +7,7 @@ each with the run's key in that limit. If a limit changes, the store rewrites th
 import json
 from collections import Counter
 from itertools import permutations
-from typing import Any, cast
+from typing import Any
 
 import pytest
 from rota.sched.base.errors import Refused
@@ -283,7 +283,7 @@ def test_a_run_gives_up_its_slot_when_its_handler_leaves_the_limit(house: House,
 @pytest.mark.parametrize(("queue", "serves"), [("mail", ["mail"]), ("shop", ["shop", "mail"]), ("mail", ["shop"])])
 def test_a_worker_is_refused_while_another_app_could_run_its_jobs(house: House, queue: str, serves: list[str]) -> None:
     def start(member: int | None, app: str, queue: str, serves: list[str]) -> None:
-        house.run(cast("Any", house.store).declare(member, [HandlerRow("welcome", app, queue, {})], serves))
+        house.run(house.store.declare(member, [HandlerRow("welcome", app, queue, {})], serves))
 
     first = house.join("worker")
     start(first, "billing", "mail", ["mail"])

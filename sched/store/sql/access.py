@@ -45,7 +45,7 @@ def unsubmittable(store: Base, jobs: Sequence[tuple[str, str, str, str | None]])
     return refusals
 
 
-def permitted(sender: Sender, job_id: str) -> Steps[bool]:
+def permitted(sender: Sender | None, job_id: str) -> Steps[bool]:
     rows: Iterable[Any] = yield Query(sa.select(t.job).where(t.job.c.id == job_id))
     runs: Iterable[Any] = yield Query(sa.select(t.run).where(t.run.c.job_id == job_id))
     rights = yield from all_rights()

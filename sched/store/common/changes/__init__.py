@@ -99,7 +99,7 @@ def _cancel(store: Store, job_id: str, tick: str | None, change: Cancel) -> Step
     return done
 
 
-def _cancel_members(store: Any, waiter: str, change: Cancel, children: Collection[str]) -> Steps[tuple[str, ...]]:
+def _cancel_members(store: Store, waiter: str, change: Cancel, children: Collection[str]) -> Steps[tuple[str, ...]]:
     """Cancels the parts of a cancelled job, except for `children`, and returns their ids. Dead ones stay dead."""
     own, cancelled = Cancel(f"job {waiter}", "the job that needs it was cancelled", running=change.running), list[str]()
     parts = sorted({*(yield from parts_of(store, waiter, ANY_NUMBER))} - {*children})
@@ -117,7 +117,7 @@ def _cancel_members(store: Any, waiter: str, change: Cancel, children: Collectio
     return tuple(sorted(cancelled))
 
 
-def discard_if_blocking(store: Any, job_id: str, tick: str | None, why: str) -> Steps[bool]:
+def discard_if_blocking(store: Store, job_id: str, tick: str | None, why: str) -> Steps[bool]:
     """Discards a dead job if it blocks the later jobs of its order key, which run one after the other.
 
     So cancelling that job lets the next one start. Returns whether the job was discarded.

@@ -8,13 +8,13 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import takewhile
-from typing import Any
 
 from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.store.common.needs.graph import pass_on_end
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, Row, RowKind
 lazy from rota.sched.store.common.changes.statements import Target
+lazy from rota.sched.store.protocol import Store
 
 
 def target_of(row: Row) -> Target:
@@ -22,7 +22,7 @@ def target_of(row: Row) -> Target:
 
 
 @transaction()
-def cancel_idle(store: Any, targets: Sequence[Target], which: Filter, change: Cancel) -> Steps[list[Target]]:
+def cancel_idle(store: Store, targets: Sequence[Target], which: Filter, change: Cancel) -> Steps[list[Target]]:
     """Cancels the idle targets that still match a filter, and returns them.
 
     which: the filter of the page that the targets are from. Without a page, the cancel keeps their order, and so stops at
@@ -48,7 +48,7 @@ def cancel_idle(store: Any, targets: Sequence[Target], which: Filter, change: Ca
     return chosen
 
 
-def cancel_idle_jobs(store: Any, ids: Sequence[str], change: Cancel) -> Steps[dict[str, Cancelled]]:
+def cancel_idle_jobs(store: Store, ids: Sequence[str], change: Cancel) -> Steps[dict[str, Cancelled]]:
     """Cancels whole jobs in their order, up to the first that is not idle or has several runs. Returns the results by id."""
     found, every = defaultdict[str, list["Target"]](list), Filter(limit=None)
     for kind in ("job", "run"):

@@ -105,7 +105,7 @@ def may_start(store: Store, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup
 
 
 def _unfinished_before(
-    store: Any, afters: Collection[str], *, drops: bool = False
+    store: Store, afters: Collection[str], *, drops: bool = False
 ) -> Steps[dict[str, tuple[str, str]]]:
     """Finds the values of `Policy.after` behind which a replaced job is running, or its clean-up has not ended.
 
@@ -129,7 +129,7 @@ def _unfinished_before(
 
 
 @transaction(reads=True)
-def keeps_others_out(store: Any, run: RunKey, *, surely: bool = False) -> Steps[bool]:
+def keeps_others_out(store: Store, run: RunKey, *, surely: bool = False) -> Steps[bool]:
     """Whether a run can make others wait: its replacement, or through `overlap` or a limit on running runs. `surely`: the caller knows that it can."""
     if surely or (yield from store.replacements([run.job_id])):
         return True

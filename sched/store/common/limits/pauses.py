@@ -6,7 +6,6 @@ A *key* is a value such as a customer id. A key that has failed or is paused has
 
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Any
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.edits import Paused, PauseResult
@@ -82,7 +81,7 @@ def _key_rows(store: Store, name: str) -> Steps[list[StoredLimit]]:
     return [row for row in known.values() if row.name.startswith(KEY_ROW) and row.own["limit"] == name]
 
 
-def pause_limit(store: Any, change: PauseLimit) -> Steps[PauseResult]:
+def pause_limit(store: Store, change: PauseLimit) -> Steps[PauseResult]:
     """Pauses or resumes a whole limit. A resume also deletes the rows of its keys.
 
     The pause of a queue is the pause of its limit `queue:NAME`. If that pause has no end, the queue's row repeats it. Schedulers then

@@ -3,7 +3,6 @@
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from graphlib import CycleError, TopologicalSorter
-from typing import Any
 
 from rota.sched.base.errors import Refused
 from rota.sched.base.ids import RunKey
@@ -92,7 +91,7 @@ def parts_of(store: Store, batch: str, most: int = MOST_REPLACED) -> Steps[list[
     return (yield from _unshared(store, batch, parts - {batch}, calls))
 
 
-def left_of(store: Any, call_id: str, wanted: Collection[str] = (*OPEN, "dead")) -> Steps[dict[str, str]]:
+def left_of(store: Store, call_id: str, wanted: Collection[str] = (*OPEN, "dead")) -> Steps[dict[str, str]]:
     """The jobs in the `wanted` states that exist only for a call. It looks below each job that has not succeeded.
 
     It leaves out the successes of a level whose edges are all closed, because their handlers have ended.
@@ -112,7 +111,7 @@ def left_of(store: Any, call_id: str, wanted: Collection[str] = (*OPEN, "dead"))
     return {job: states[job] for job in parts if states[job] in wanted}
 
 
-def cancel_children(store: Any, parents: Collection[str], *, running: bool = False) -> Steps[tuple[str, ...]]:
+def cancel_children(store: Store, parents: Collection[str], *, running: bool = False) -> Steps[tuple[str, ...]]:
     """Cancels the live jobs that exist only for the calls of these jobs' cancelled runs, and returns their ids.
 
     Call it in the transaction of the cancel, after the cancel. Dead children stay dead.
@@ -130,7 +129,7 @@ def cancel_children(store: Any, parents: Collection[str], *, running: bool = Fal
     return tuple(cancelled)
 
 
-def _is_cancelled(store: Any, run: RunKey) -> Steps[bool]:
+def _is_cancelled(store: Store, run: RunKey) -> Steps[bool]:
     """Whether a run has ended as cancelled, or gets no further attempt."""
     for kind in ("run", "dead", "history"):
         for row in (yield from store.rows(kind, Filter(jobs=[run.job_id], tick=run.scheduled_for, limit=1))):
@@ -138,7 +137,7 @@ def _is_cancelled(store: Any, run: RunKey) -> Steps[bool]:
     return False
 
 
-def unfinished_below(store: Any, call_id: str) -> Steps[set[str]]:
+def unfinished_below(store: Store, call_id: str) -> Steps[set[str]]:
     """The jobs at all depths that a call waits for, and that have not succeeded. Other jobs may wait for them, too."""
     found, level = set[str](), {call_id}
     while level:
@@ -157,7 +156,7 @@ def _unshared(store: Store, top: str, parts: set[str], calls: Mapping[str, str])
     return sorted(parts.difference(reached(others, pairs)))
 
 
-def has_finished_work(store: Any, rows: Sequence[Step]) -> Steps[bool]:
+def has_finished_work(store: Store, rows: Sequence[Step]) -> Steps[bool]:
     """Whether a step or a child of a run has finished. Only a person knows whether the run then owes an undoing."""
     for row in rows:
         states = (yield from store.member_states(row.call_id, 1)) if row.call_id else {}
@@ -166,7 +165,7 @@ def has_finished_work(store: Any, rows: Sequence[Step]) -> Steps[bool]:
     return False
 
 
-def drop_children(store: Any, call_id: str, parent: str, why: str = "its call has failed") -> Steps[list[RunKey]]:
+def drop_children(store: Store, call_id: str, parent: str, why: str = "its call has failed") -> Steps[list[RunKey]]:
     """Cancels or discards the jobs that exist only for a call whose parent has gone on without them. Returns the discarded runs.
 
     Such a job would do work that its parent has given up, or has given to a new child in a redrive.
@@ -179,8 +178,8 @@ def drop_children(store: Any, call_id: str, parent: str, why: str = "its call ha
             rows = yield from store.steps_of(RunKey(run["job_id"], run["scheduled_for"]))
             if (yield from has_finished_work(store, rows)):
                 kept.add(run["job_id"])
-                for row in (row for row in rows if row.call_id and not row.ended_at):
-                    kept.update((yield from left_of(store, row.call_id, ["dead"])))
+                for call in (row.call_id for row in rows if row.call_id and not row.ended_at):
+                    kept.update((yield from left_of(store, call, ["dead"])))
     parts = [job for job in states if job not in kept]
     for n in range(0, len(parts), PORTION):
         runs = yield from store.rows("dead", Filter(jobs=parts[n : n + PORTION], limit=None))

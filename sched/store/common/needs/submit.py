@@ -10,7 +10,6 @@ scheduler that has seen the member's end also sees the new edges in its next sta
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
 
 from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import id_range
@@ -38,7 +37,7 @@ def with_members(
 
 
 @transaction(pinned=True)
-def share_waiters(store: Any, job_id: str, others: Collection[str]) -> Steps[None]:
+def share_waiters(store: Store, job_id: str, others: Collection[str]) -> Steps[None]:
     """Makes the jobs that need a running job also wait for the stored jobs that continue it."""
     there: Sequence[Edge] = yield from store.edges_to([job_id, *others])
     known = {(edge.waiter, edge.member) for edge in there}

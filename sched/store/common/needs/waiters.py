@@ -10,7 +10,7 @@ them can die at any point.
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, NamedTuple, cast
+from typing import NamedTuple
 
 from rota.sched.model.needs import OPEN, UNKNOWN, BatchMember, Branch, Failure, OpenEdge
 from rota.sched.store.common.find_job import find_job
@@ -231,7 +231,7 @@ def members(
     rest = (after[0], rows[-1][0], rows[-1][1]) if len(rows) == most else None
     page = [BatchMember.stored(*row[1:]) for row in rows]
     if typed and (ids := [row[1] for row in rows if row[4] is not None]):
-        ended = yield from cast("Any", store).rows("history", Filter(jobs=ids, limit=None))
+        ended = yield from store.rows("history", Filter(jobs=ids, limit=None))
         types = {row["job_id"]: typed.get(row["handler"]) for row in ended}
         page = [replace(each, _returns=types.get(each.job_id)) for each in page]
     return page, rest

@@ -82,7 +82,7 @@ def unsubmittable(store: Base, jobs: Sequence[tuple[str, str, str, str | None]])
     return refusals
 
 
-def permitted(sender: Sender, job_id: str) -> Steps[bool]:
+def permitted(sender: Sender | None, job_id: str) -> Steps[bool]:
     return bool((yield Query(PERMITTED, {"id": job_id, **rights_of(sender)})))
 
 
