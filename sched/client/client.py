@@ -15,7 +15,7 @@ from rota.sched.client.alarm import Nap
 from rota.sched.client.base import Awaited, Blocking
 from rota.sched.client.read_methods import ReadMethods
 from rota.sched.client.write_methods import WriteMethods
-from rota.sched.handlers.context import AS_CALLER, CURRENT
+from rota.sched.handlers.context import AS_CALLER
 from rota.sched.model.job import JobRef
 from rota.sched.model.request import Submission
 from rota.sched.store.protocol import PATIENCE, Store
@@ -126,8 +126,8 @@ class Client(Requests, Blocking):
             return order.alarm.sleep(order.seconds)
         if isinstance(order, tuple):
             return order[0].run(order[1]) if isinstance(order[0], Joined) else self.store.run_on(*order)
-        if waiting := getattr(type(run := CURRENT.get()), "_with_connection", None):
-            return run_now(waiting(run, partial(self._link.run, order), awaited=False))
+        if run := plans.worker_run():
+            return run_now(run._with_connection(partial(self._link.run, order), awaited=False))  # noqa: SLF001 - users must not see it
         return self._link.run(order)
 
 
@@ -184,6 +184,6 @@ class AsyncClient(Requests, Awaited):
             return await order.alarm.asleep(order.seconds)
         if isinstance(order, tuple):
             return await (order[0].arun(order[1]) if isinstance(order[0], Joined) else self.store.arun_on(*order))
-        if waiting := getattr(type(run := CURRENT.get()), "_with_connection", None):
-            return await run_awaited(waiting(run, partial(self._link.run, order), awaited=True))
+        if run := plans.worker_run():
+            return await run_awaited(run._with_connection(partial(self._link.run, order), awaited=True))  # noqa: SLF001 - users must not see it
         return await self._link.run(order)

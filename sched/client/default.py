@@ -18,6 +18,7 @@ from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import check_url
 from rota.sched.client.client import AsyncClient, Client
+from rota.sched.client.plans import CallingRun
 from rota.sched.handlers.context import AS_CALLER, REPORTING, Context, current_run
 from rota.sched.store import open_store
 from rota.sched.store.first_use import load_all
@@ -104,12 +105,12 @@ def on_commit(run: Context, function: Callable[[], None]) -> None:
     _process.framework.on_commit(run, function) if _process.framework else function()
 
 
-def is_store_of(run: Context, store: Store, workers: Store) -> bool:
+def is_store_of(run: CallingRun, store: Store, workers: Store) -> bool:
     """Whether a client's store is that of a run's worker, even if their URLs have different users."""
     if store is workers or store.masked_url == workers.masked_url:
         return True
     with suppress(UsageError):
-        return any(store is clients_of(app).blocking.store for app in (None, getattr(run, "app", None)))
+        return any(store is clients_of(app).blocking.store for app in (None, run.app))
     return False
 
 
@@ -179,7 +180,7 @@ def _way(call: Call, connection: object | None) -> Context | Framework | None:
     if connection is not None:
         return None
     own, run = None if _process.sandboxes else _own_store(call.app), None if REPORTING.get() else current_run()
-    if run is not None and own in {None, _process.store, _own_store(getattr(run, "app", None))}:
+    if run is not None and own in {None, _process.store, _own_store(run.app if isinstance(run, CallingRun) else None)}:
         return run
     return None if own or _process.sandboxes else _process.framework
 

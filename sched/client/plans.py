@@ -6,8 +6,9 @@ to wait, or a `Nap`. The client executes the step and sends the result back. The
 """
 
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from copy import copy
 from dataclasses import replace
 from functools import partial
@@ -21,6 +22,8 @@ from rota.sched.model.job import JobRef, NewJob
 from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs
 from rota.sched.store.shared_links import LockedError
 from rota.sched.store.transaction import Transaction, Work
+lazy from rota.sched.model.job import Origin
+lazy from rota.sched.model.steps import Signalled
 lazy from rota.sched.store.protocol import Store
 
 T = TypeVar("T")
@@ -114,9 +117,50 @@ def relay[T](plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
             raise
 
 
-def calling_run() -> Any:
-    """The context of the worker's run whose code makes a request, or None. A test's own context does not count."""
-    return run if hasattr(type(run := CURRENT.get()), "_submitting") and not REPORTING.get() else None
+class CallingRun(ABC):
+    """The run whose handler makes a request through a client. A worker's `ctx` implements this.
+
+    The methods begin with an underscore, because users must not see them on `ctx`.
+    """
+
+    @property
+    @abstractmethod
+    def app(self) -> Origin | None: ...
+
+    @abstractmethod
+    def _block_on(self, store: Store) -> object | None:
+        """The open transaction of the run, if requests to this store take it as their connection."""
+
+    @abstractmethod
+    def _submitting(
+        self, store: Store, jobs: Sequence[NewJob], connection: object | None
+    ) -> AbstractContextManager[Callable[..., Transaction[list[JobRef]]]]:
+        """Surrounds a submit. Returns a function that makes the request for a batch."""
+
+    @abstractmethod
+    def _signalling(
+        self, store: Store, send: Transaction[Signalled], call: object, connection: object | None
+    ) -> AbstractContextManager[Transaction[Signalled]]:
+        """Surrounds a signal without a key. Returns the request to send instead."""
+
+    @abstractmethod
+    def _note_effect(self, connection: object) -> None:
+        """Comes before each request that changes the store. Raises if the run may not do that now."""
+
+    @abstractmethod
+    def _with_connection(self, call: Callable[[], Any], *, awaited: bool) -> Work[Any]:
+        """Makes a request once the worker has a connection for it."""
+
+
+def worker_run() -> CallingRun | None:
+    """The worker's run whose code makes a request, or None. A test's own context does not count."""
+    run: object = CURRENT.get()
+    return run if run is not None and isinstance(run, CallingRun) else None  # None first, which is faster
+
+
+def calling_run() -> CallingRun | None:
+    """Like `worker_run`, but None while Rota logs the run's outcome."""
+    return None if REPORTING.get() else worker_run()
 
 
 def joining(store: Store, connection: object | None) -> object | None:
@@ -126,8 +170,8 @@ def joining(store: Store, connection: object | None) -> object | None:
 
 def _note_effect(connection: object) -> None:
     """Tells the caller's run, if there is one, that its handler changes the store."""
-    if note := getattr(type(run := CURRENT.get()), "_note_effect", None):
-        note(run, connection)
+    if run := worker_run():
+        run._note_effect(connection)  # noqa: SLF001 - users must not see it
 
 
 _LOCKED_OUT: set[object] = set()

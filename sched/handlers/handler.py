@@ -2,11 +2,12 @@
 
 import inspect
 import json
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
 from datetime import timedelta
 from functools import cached_property, update_wrapper
-from typing import Any, Literal, Protocol, TypedDict
+from typing import Any, Literal, Protocol, TypedDict, cast
 
 from rota.sched.base import storable
 from rota.sched.base.arguments import quoted
@@ -37,6 +38,14 @@ class Owner(Origin, Protocol):
     inherit_tenant: bool
     dead_handler: Handler[..., Any] | None
     cancel_handler: Handler[..., Any] | None
+
+
+class SharingRun(ABC):
+    """A run that can share one call of its handler with other runs. A worker's `ctx` implements this."""
+
+    @abstractmethod
+    def _join_call(self, args: dict[str, Any]) -> Any:
+        """Adds the run's arguments to the shared call, in place of a call of its own."""
 
 
 class Handler[**P, R]:
@@ -199,7 +208,7 @@ class Handler[**P, R]:
                 break
         if self.items:
             self._check_given(args)
-            return ctx._join_call(args)  # type: ignore[attr-defined]  # noqa: SLF001 - it is no part of `Context`
+            return cast("SharingRun", ctx)._join_call(args)  # noqa: SLF001 - users must not see it
         try:
             return self.function(ctx, **args) if self._wants_context else self.function(**args)
         except TypeError:  # only the call shows that an argument is missing, because a decorator may supply it

@@ -23,8 +23,10 @@ from rota.sched.base.masks import mask_text
 from rota.sched.base.storable import clean
 from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.client import default
+from rota.sched.client.plans import CallingRun
 from rota.sched.handlers.context import AS_CALLER, CURRENT, Parameters
 from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.handlers.handler import SharingRun
 from rota.sched.model.inheritance import INHERITANCE
 from rota.sched.model.job_graph import check_once
 from rota.sched.model.request import REASON_LIMIT, Options, Submittable, graph, new_job, new_jobs
@@ -85,7 +87,7 @@ def _call(name: str, *, awaited: bool = False) -> StepCall:
     return StepCall(name, handled_error(), awaited)
 
 
-class RunContext:
+class RunContext(CallingRun, SharingRun):
     """The context of an attempt. `rota.Context` documents its members.
 
     trust: the worker's lease. None if another process watches it.
