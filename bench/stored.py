@@ -19,6 +19,7 @@ from typing import Any
 lazy import argparse
 
 from common import Bench, Report, Size, live_work, open_bench, own_postgres, parse
+from rota.sched.scheduler.claims import Pacer
 from rota.sched.store.postgres.store import PostgresStore
 from rota.sched.store.values import NewMember
 from statements import Counted, Statements
@@ -53,13 +54,13 @@ class Claims:
 
     def restart(self) -> None:
         """Forget the low watermarks, as a new scheduler does not know them."""
-        self._store.schedulers.clear()
+        self._pacer = Pacer(self._store)
 
     def claim(self, jobs: int) -> int:
         """Claim batches until at least `jobs` jobs are claimed or none is due. Returns their number."""
         claimed = 0
         while claimed < jobs:
-            found = self._link.run(self._store.claim(self._member, (), self._batch))
+            found = self._link.run(self._pacer.claim(self._member, (), self._batch))
             if found.wait:
                 break
             claimed += len(found.dispatches)

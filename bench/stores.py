@@ -20,6 +20,7 @@ from common import Report, Size, new_urls, parse
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.model.attempts import End
 from rota.sched.model.job import NewJob
+from rota.sched.scheduler.claims import scheduling_of
 from rota.sched.store import open_store
 from rota.sched.store.values import NewMember
 from rota.sched.timing.schedule import Once
@@ -35,6 +36,7 @@ class Work:
     def __init__(self, url: str) -> None:
         self.store = open_store(url)
         self.store.migrate()
+        self._scheduling = scheduling_of(self.store)
         self._link = self.store.link("bench")
         self._scheduler, self._worker = (
             self._run(self.store.join(NewMember(kind, "bench", 1, "0"))) for kind in ("scheduler", "worker")
@@ -56,7 +58,7 @@ class Work:
             )
             left = batch
             while left:
-                left -= self._work(self._run(self.store.claim(self._scheduler, (), batch)).dispatches)
+                left -= self._work(self._run(self._scheduling.claim(self._scheduler, (), batch)).dispatches)
         return jobs / (time.perf_counter() - began)
 
     def _work(self, dispatches: Sequence[Any]) -> int:

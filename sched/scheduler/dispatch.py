@@ -1,8 +1,8 @@
 """A scheduler's main loop: it claims due jobs, publishes them, and waits for the broker's confirms.
 
-`Dispatcher.round` is the body of the loop. No transaction is open while it publishes. Claimed runs stay in
-`outstanding` until the broker confirms them. If a message was returned or rejected, or if its outcome is unknown, the
-scheduler publishes it again. Workers drop duplicates.
+`Dispatcher.round` is the body of the loop, and claims.py has the steps of its claim. No transaction is open while it
+publishes. Claimed runs stay in `outstanding` until the broker confirms them. If a message was returned or rejected, or if
+its outcome is unknown, the scheduler publishes it again. Workers drop duplicates.
 
 The store gives each claimed run a rising *dispatch number*, which identifies this publication of the run.
 """
@@ -25,7 +25,7 @@ lazy from rota.sched.member.heartbeat import Trust
 lazy from rota.sched.member.stats import Stats
 lazy from rota.sched.model.attempts import Dispatch
 lazy from rota.sched.scheduler.queue_depths import Depths
-lazy from rota.sched.store.protocol import AsyncLink, Store
+lazy from rota.sched.store.protocol import AsyncLink, Scheduling
 lazy from rota.sched.store.values import Fired
 
 # Bundling decides which runs share a message.
@@ -103,7 +103,7 @@ class Dispatcher:
     dispatched: is called with each batch of claimed runs.
     """
 
-    store: Store
+    scheduling: Scheduling
     link: AsyncLink
     publisher: Publisher
     member: int
@@ -168,7 +168,7 @@ class Dispatcher:
         if not limit:
             self._active.set()
             return 0, FULL_SECONDS
-        claimed = await self.link.run(self.store.claim(self.member, self.depths.closed, limit))
+        claimed = await self.link.run(self.scheduling.claim(self.member, self.depths.closed, limit))
         self._active.set()  # wakes all callers of `pause`, even if it is cleared again at once
         if claimed.quiet:
             self._active.clear()
@@ -177,7 +177,7 @@ class Dispatcher:
         await self.dispatch(claimed.dispatches)
         moved = len(claimed.dispatches)
         if claimed.firing:
-            fired = await self.link.run(self.store.fire(self.member, limit))
+            fired = await self.link.run(self.scheduling.fire(self.member, limit))
             self._count(fired)
             await self.dispatch(fired.dispatches)
             moved += len(fired.dispatches)

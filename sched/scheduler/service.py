@@ -31,6 +31,7 @@ from rota.sched.member.same_server import SameServer
 from rota.sched.member.stats import Stats
 from rota.sched.model.metrics import run_seconds
 from rota.sched.scheduler import left_signals
+from rota.sched.scheduler.claims import scheduling_of, watermarks
 from rota.sched.scheduler.dead_letters import Collector
 from rota.sched.scheduler.dispatch import Bundler, Dispatcher
 from rota.sched.scheduler.queue_depths import Depths
@@ -82,6 +83,7 @@ class Scheduler:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._store = open_store(settings.store)
+        self._scheduling = scheduling_of(self._store)
         self._links = links = MemberLinks(self._store, "scheduler")
         self._link, self._command_link, self._house_link = map(links.link, ("claims", "commands", "housekeeping"))
         self.stats = Stats()
@@ -111,7 +113,7 @@ class Scheduler:
     async def _run(self, stop: asyncio.Event) -> None:
         identity = await self._link.run(self._store.identity())  # fails at once if the store is not usable
         await self._publisher.start(store=identity)  # fails at once if the vhost belongs to another store
-        listening = asyncio.create_task(self._store.listen(self._wake, self._broadcast_cancel))
+        listening = asyncio.create_task(self._scheduling.listen(self._wake, self._broadcast_cancel))
         parts = (self._store, self._command_link, self._consumer, self._publisher)
         commands = Ingest(*parts, longest_hold=self._settings.longest_hold)
         collector = Collector(*parts, longest_hold=self._settings.longest_hold)
@@ -149,7 +151,7 @@ class Scheduler:
         self._member = member
         self.stats.rejoin()
         log.info("scheduler %s joined", member)
-        parts = (store, self._link, self._publisher, member, trust, self._depths, self.stats)
+        parts = (self._scheduling, self._link, self._publisher, member, trust, self._depths, self.stats)
         dispatcher = self._dispatcher = Dispatcher(
             *parts,
             batch=settings.batch,
@@ -163,7 +165,10 @@ class Scheduler:
             trust,
             self.stats,
             beat=settings.beat,
-            figures=lambda: (self._figures(trust), dispatcher.watermark.value),
+            figures=lambda: (
+                {**self._figures(trust), **watermarks(self._scheduling, member)},
+                dispatcher.watermark.value,
+            ),
         )
         heart.start()
         try:

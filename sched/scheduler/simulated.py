@@ -6,6 +6,7 @@ from typing import Any
 
 from rota.sched.member.settings import Settings
 from rota.sched.scheduler import left_signals
+from rota.sched.scheduler.claims import scheduling_of, watermarks
 from rota.sched.store.common.needs.waiters import settle_all
 from rota.sched.store.values import NewMember
 lazy from rota.sched.client.client import Client
@@ -47,15 +48,16 @@ class SimulatedScheduler:
 
     def __init__(self, client: Client) -> None:
         self._run, self._store, self._link = client.run, client.store, _DirectLink(client)
+        self.scheduling = scheduling_of(self._store)
         self.member = self._run(self._store.join(NewMember("scheduler", "sandbox", 0, "0")))
 
     def claim(self) -> Sequence[Dispatch]:
         """Returns some runs to publish. Empty if nothing is due."""
         while True:
-            claimed = self._run(self._store.claim(self.member, (), BATCH))
+            claimed = self._run(self.scheduling.claim(self.member, (), BATCH))
             found = list(claimed.dispatches)
             if claimed.firing:
-                found += self._run(self._store.fire(self.member, BATCH)).dispatches
+                found += self._run(self.scheduling.fire(self.member, BATCH)).dispatches
             if found or (claimed.wait and not (self._settle_waiters() or self._pass_signals_on())):
                 return found
 
@@ -76,7 +78,7 @@ class SimulatedScheduler:
         return step.passed
 
     def beat(self) -> None:
-        self._run(self._store.beat(self.member, {}))
+        self._run(self._store.beat(self.member, watermarks(self.scheduling, self.member)))
 
     def leave(self) -> None:
         self._run(self._store.leave(self.member))

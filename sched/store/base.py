@@ -31,7 +31,7 @@ class BaseStore(_Checked):
 
     masked_url: str
     swept_line = ""
-    throwaway = bounds_lock_waits = listening = False
+    throwaway = bounds_lock_waits = listening = has_lanes = False
     on_waiters: Callable[[Sequence[str]], None] = staticmethod(lambda _: None)
 
     @transaction()

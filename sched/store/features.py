@@ -38,19 +38,12 @@ class Features(Protocol):
     # Tells schedulers of new jobs, and workers of cancels, sooner than their next poll.
 
     listening: bool
-    """Whether `listen` hears notifications now."""
+    """Whether `Scheduling.listen` hears notifications now."""
     on_waiters: Callable[[Sequence[str]], None]
     """A callback that a scheduler sets.
 
     `listen` calls it with the ids of jobs that have started to wait for other jobs (`needs`).
     """
-
-    async def listen(self, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
-        """Listens for notifications until the task is cancelled. Returns at once if the store has none.
-
-        Calls `wake` when a job is due earlier than the last claim expected, and `cancelled` with the id of each job whose
-        running runs should stop.
-        """
 
     # Supports `Client.retry`.
 

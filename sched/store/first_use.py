@@ -51,7 +51,7 @@ class _LazyMethod:
 def method[F](find: Callable[[], F]) -> F:
     """Makes a function of a lazily imported module a method. The function gets the instance as its first argument.
 
-    In a class, `beat = method(lambda: members.beat)` means `beat = members.beat`, but does not import `members` yet.
+    In a class, `leave = method(lambda: members.leave)` means `leave = members.leave`, but does not import `members` yet.
     """
     return cast("F", _LazyMethod(find))
 

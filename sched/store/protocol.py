@@ -45,6 +45,8 @@ Returns the names that the broker no longer has, including those that it never h
 
 PATIENCE = 40.0
 """The default time limit of a transaction on a link, in seconds. The store cancels its own statements earlier."""
+MAX_PAUSE = 5.0
+"""The longest time between two queries of a scheduler for due jobs, in seconds."""
 
 
 class SyncLink(Protocol):
@@ -146,6 +148,13 @@ class Scheduling(Protocol):
 
     def fire(self, member: int, limit: int) -> Transaction[Fired]:
         """Advances up to `limit` due schedules: their ticks become runs or are skipped. Also starts held runs whose limits have room."""
+
+    async def listen(self, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
+        """Listens for notifications until the task is cancelled. Returns at once if the store has none.
+
+        Calls `wake` when a job is due earlier than the last claim expected, and `cancelled` with the id of each job whose
+        running runs should stop.
+        """
 
 
 class Working(Protocol):
@@ -293,8 +302,14 @@ class Reading(Protocol):
         """
 
 
-class Store(Requests, DeadSet, Scheduling, Working, Membership, Names, Duties, Reading, Features, Statements, Protocol):
-    """All roles, the links that run their transactions, and schema migrations."""
+class Store(Requests, DeadSet, Working, Membership, Names, Duties, Reading, Features, Statements, Protocol):
+    """The roles, the links that run their transactions, and schema migrations.
+
+    A store also implements `Scheduling`, unless it has lanes.
+    """
+
+    has_lanes: bool
+    """Whether the store is a `LaneStore` (lane_store.py). The scheduler then implements `Scheduling` for it."""
 
     @property
     def masked_url(self) -> str:

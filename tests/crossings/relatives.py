@@ -111,7 +111,7 @@ class Machine:
     # Members.
 
     def claim(self):
-        self.place.wake()
+        self.place.wake(self.scheduler)
         found = []
         while more := self.scheduler.claim():
             found += more

@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import importlib
 import itertools
-import pkgutil
 import random
-import time
 from contextlib import ExitStack, closing, contextmanager
 from types import SimpleNamespace
 from typing import TYPE_CHECKING
@@ -15,9 +12,9 @@ from unittest.mock import patch
 
 from rota.sched.base import ids
 from rota.sched.base.chance import CHANCE
+from rota.sched.scheduler import claims, pacing
 from rota.sched.store import open_store
-from rota.sched.store.postgres import jobs
-from rota.sched.store.postgres.jobs.lanes import START as LONG_AGO
+from rota.sched.store.lane_store import START as LONG_AGO
 from rota.sched.store.sql.store import SqlStore
 from rota.workers.commits.connection_pools import Pools
 
@@ -27,6 +24,8 @@ from tests.crossings.apps import START
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from datetime import datetime
+
+    from rota.sched.scheduler.simulated import SimulatedScheduler
 
 
 class Sqlite:
@@ -42,7 +41,7 @@ class Sqlite:
     def set_clock(self, now: datetime) -> None:
         self.now = now
 
-    def wake(self) -> None:
+    def wake(self, scheduler: SimulatedScheduler) -> None:
         """Its schedulers remember nothing between two claims."""
 
 
@@ -55,11 +54,8 @@ class Postgres:
         self._clock.sql("grant usage on schema clock to public; grant select on clock.time to public")  # for triggers
         self.store = stack.enter_context(closing(open_store(self._clock.url)))
         virtual = SimpleNamespace(monotonic=self._seconds)
-        # The store loads these modules at their first use. One that is not loaded yet would keep the real clock.
-        for found in pkgutil.walk_packages(jobs.__path__, f"{jobs.__name__}."):
-            module = importlib.import_module(found.name)
-            if vars(module).get("time") is time:
-                stack.enter_context(patch.object(module, "time", virtual))
+        for module in (claims, pacing):
+            stack.enter_context(patch.object(module, "time", virtual))
 
     def _seconds(self) -> float:
         return self.now.timestamp()
@@ -68,10 +64,10 @@ class Postgres:
         self.now = now
         self._clock.set(now)
 
-    def wake(self) -> None:
+    def wake(self, scheduler: SimulatedScheduler) -> None:
         """Does what the notifications of submits and ends do."""
-        for scheduler in self.store.schedulers.values():
-            scheduler.lower(LONG_AGO)
+        for state in scheduler.scheduling.schedulers.values():
+            state.lower(LONG_AGO)
 
 
 @contextmanager

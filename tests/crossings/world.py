@@ -200,7 +200,7 @@ class World:
         """The scheduler publishes all that it can."""
         while self.scheduler is not None and not self.settled:
             self.tick()
-            self.place.wake()
+            self.place.wake(self.scheduler)
             found = sorted(self.scheduler.claim(), key=lambda each: (each.job_id, each.scheduled_for))
             self.settled = not found
             for dispatch in found:

@@ -94,7 +94,7 @@ def test_chg_04_a_sleeping_scheduler_notices_schedules_that_are_changed_from_out
     """The command line adds, replaces and removes schedules while the next due tick is far away.
 
     A scheduler keeps no schedules in memory, only the list of queues. Without `me.queues, me.parts` in `_poll`
-    (sched/store/postgres/jobs/claim.py), a schedule never fires if its queue is newer than the scheduler.
+    (sched/scheduler/claims.py), a schedule never fires if its queue is newer than the scheduler.
     """
     field.open("mended")
     field.start("scheduler")

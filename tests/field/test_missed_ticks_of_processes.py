@@ -41,7 +41,7 @@ SLEEPS = "select count(*) from rota.member where state = 'live' and wakes_at is 
 def test_mis_08_a_suspended_scheduler_is_late_by_at_most_one_poll(timed, clock):
     """While it is stopped, an hour passes for the store, but not for the scheduler's own timer.
 
-    Without `self.polls.next_at` in `after_claim` (sched/store/postgres/jobs/pacing.py), the scheduler sleeps for the rest of
+    Without `self.polls.next_at` in `after_claim` (sched/scheduler/pacing.py), the scheduler sleeps for the rest of
     the hour.
     """
     scheduler = timed.start("scheduler")

@@ -49,7 +49,7 @@ def test_sgl_03_sgl_07_members_with_the_same_host_and_pid_are_distinct(house):
     members = [house.run(house.store.join(SAME)) for _ in range(3)]
     assert len(set(members)) == 3
     house.submit(*(house.job() for _ in range(30)))
-    claims = at_once(house, 3, lambda link, n: link.run(house.store.claim(members[n], (), 100)))
+    claims = at_once(house, 3, lambda link, n: link.run(house.scheduling.claim(members[n], (), 100)))
     assert sum(len(c.dispatches) for c in claims) == len({d.job_id for c in claims for d in c.dispatches}) == 30
 
 
@@ -134,8 +134,8 @@ def test_sgl_10_schedulers_that_claim_at_the_same_time_run_each_tick_once(house)
 
     def claim(link, n):
         found = []
-        link.run(house.store.claim(members[n], (), 50))
-        while fired := link.run(house.store.fire(members[n], 50)).dispatches:
+        link.run(house.scheduling.claim(members[n], (), 50))
+        while fired := link.run(house.scheduling.fire(members[n], 50)).dispatches:
             found += fired
         return found
 
@@ -164,8 +164,8 @@ def test_sgl_12_schedulers_that_poll_too_early_and_too_often_get_each_tick_once(
     def work(link, n):
         (scheduler, worker), dice = members[n], random.Random(n)
         while not over():
-            link.run(house.store.claim(scheduler, (), 100))
-            dispatches = link.run(house.store.fire(scheduler, 100)).dispatches
+            link.run(house.scheduling.claim(scheduler, (), 100))
+            dispatches = link.run(house.scheduling.fire(scheduler, 100)).dispatches
             refs = [(RunKey(d.job_id, d.scheduled_for), d.dispatch) for d in dispatches]
             begun = link.run(house.store.begin(worker, refs)).begun if refs else []
             link.run(house.store.settle([End(b.key, b.fence, "succeeded") for b in begun]))
@@ -236,7 +236,7 @@ def test_sgl_15_pgl_04_claims_of_the_same_jobs_cause_no_errors_and_no_waits(make
     def tick(link, n):
         for _ in range(5):
             link.run(house.store.sweep(LEASE, [], 0))
-            link.run(house.store.claim(members[n], (), 20))
+            link.run(house.scheduling.claim(members[n], (), 20))
 
     for _ in range(2):
         house.bed.pass_time(60)

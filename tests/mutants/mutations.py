@@ -13,7 +13,7 @@ COLLECTOR = "sched/scheduler/dead_letters.py"
 SCHEDULER = "sched/scheduler/service.py"
 WATERMARK = "sched/store/watermark.py"
 SCHEDULING = "sched/store/postgres/jobs/claim.py"
-SCHEDULER_STATE = "sched/store/postgres/jobs/pacing.py"
+SCHEDULER_STATE = "sched/scheduler/pacing.py"
 WORKING = "sched/store/postgres/jobs/begin_and_end.py"
 HEARTBEAT = "sched/member/heartbeat.py"
 DAYS = "sched/store/postgres/create_history_days.py"
@@ -32,7 +32,7 @@ PIPELINE = "workers/pipeline.py"
 MESSAGE_UPKEEP = "workers/inbox/messages.py"
 MESSAGES = "workers/inbox/messages.py"
 EVENTS = "sched/gateway/events.py"
-LANES = "sched/store/postgres/jobs/lanes.py"
+LANES = "sched/scheduler/lanes.py"
 TRANSACTION = "workers/commits/transaction.py"
 ENDED_BLOCKS = "workers/commits/ended_blocks.py"
 RECEIPTS = "sched/store/common/run_receipts.py"
@@ -242,8 +242,8 @@ MUTATIONS = (
         (
             Edit(
                 DISPATCH,
-                "        claimed = await self.link.run(self.store.claim(self.member, self.depths.closed, limit))\n",
-                "        try:\n            claimed = await self.link.run(self.store.claim(self.member, self.depths.closed, limit))\n"
+                "        claimed = await self.link.run(self.scheduling.claim(self.member, self.depths.closed, limit))\n",
+                "        try:\n            claimed = await self.link.run(self.scheduling.claim(self.member, self.depths.closed, limit))\n"
                 "        except Exception:\n            return 0, 1.0\n",
             ),
         ),
@@ -825,7 +825,7 @@ MUTATIONS = (
         0,
         (
             Edit(
-                "sched/store/postgres/jobs/lanes.py",
+                "sched/scheduler/lanes.py",
                 "self.lower(at, lane)",
                 "pass",
             ),

@@ -15,9 +15,9 @@ from psycopg.types.json import Jsonb
 from rota.sched.base.durations import shifted
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.limits import NEVER
+from rota.sched.scheduler import claims
+from rota.sched.store.lane_store import START
 from rota.sched.store.postgres.fragments import WAKE_CHANNEL
-from rota.sched.store.postgres.jobs import claim
-from rota.sched.store.postgres.jobs.lanes import START
 
 pytest.register_assert_rewrite("rota.sched.store.conformance", "tests.store.needs")
 
@@ -51,6 +51,7 @@ class PostgresTestbed:
 
     def __init__(self, url: str) -> None:
         self.store = open_store(url)
+        self.scheduling = claims.Pacer(self.store)
         self.url = url
         self._connection = psycopg.connect(url, autocommit=True)
 
@@ -91,7 +92,7 @@ class PostgresTestbed:
             self.sql("update rota.limits set state = %s where name = %s", Jsonb(state), name)
 
     def wake(self) -> None:
-        for scheduler in self.store.schedulers.values():
+        for scheduler in self.scheduling.schedulers.values():
             scheduler.lower(START)
 
     def silence(self, member: int) -> None:
@@ -123,6 +124,6 @@ def heard(ear: psycopg.Connection[Any], house: PostgresHouse) -> list[str]:
 def house(store_url: str, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Iterator[PostgresHouse]:
     """Each scheduler claims from all partitions, unless the test is marked `shared`."""
     if request.node.get_closest_marker("shared") is None:
-        monkeypatch.setattr(claim, "share", lambda *_: range(PARTITIONS))
+        monkeypatch.setattr(claims, "share", lambda *_: range(PARTITIONS))
     with closing(PostgresTestbed(store_url)) as bed, closing(PostgresHouse(bed)) as house:
         yield house

@@ -126,7 +126,7 @@ class Year:
         self.link, self.mailbox = Linked(self.house), Mailbox()
         self.scheduler = await self.link.run(store.join(NewMember("scheduler", "h", 1, "0")))
         self.worker = await self.link.run(store.join(NewMember("worker", "h", 1, "0")))
-        parts = (store, self.link, self.mailbox, self.scheduler, SimpleNamespace(valid=True))
+        parts = (self.house.scheduling, self.link, self.mailbox, self.scheduler, SimpleNamespace(valid=True))
         self.depths = Depths(1)
         self.dispatcher = Dispatcher(*parts, self.depths, Stats(), batch=500, window=2000)
 

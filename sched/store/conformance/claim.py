@@ -56,10 +56,10 @@ def test_a_dead_scheduler_cannot_fire_a_schedule_that_it_found_before(house: Hou
     house.submit(house.job(when=Schedule(every=3600)))
     house.bed.pass_time(3601)
     house.recover(scheduler)  # after a long time without sweeps, the first one declares no process dead
-    assert house.run(house.store.claim(scheduler, (), 0)).firing
+    assert house.run(house.scheduling.claim(scheduler, (), 0)).firing
     house.lose(house.join(), scheduler)
     with pytest.raises(Superseded, match=str(scheduler)):
-        house.run(house.store.fire(scheduler, 100))
+        house.run(house.scheduling.fire(scheduler, 100))
 
 
 def test_a_claim_moves_a_schedule_to_its_next_tick(house: House) -> None:
@@ -122,7 +122,7 @@ def test_a_claim_returns_when_the_next_one_is_worthwhile(house: House) -> None:
     scheduler = house.join()
     for _ in range(100):
         house.submit(house.job(), later := house.job(when=Once(after=0.9)))
-        claims = [house.run(house.store.claim(scheduler, (), 100)) for _ in range(3)]
+        claims = [house.run(house.scheduling.claim(scheduler, (), 100)) for _ in range(3)]
         view = house.shown(later.id)
         if view.job and house.now() < datetime.fromisoformat(view.job["next_run_at"]):
             break
@@ -135,7 +135,7 @@ def test_a_claim_returns_when_the_next_one_is_worthwhile(house: House) -> None:
 def test_a_claim_returns_active_queues_with_their_caps(house: House) -> None:
     scheduler = house.join()
     house.submit(house.job(queue="slow"))
-    assert house.run(house.store.claim(scheduler, (), 100)).queues == {"slow": 20_000}
+    assert house.run(house.scheduling.claim(scheduler, (), 100)).queues == {"slow": 20_000}
 
 
 def test_claim_takes_one_off_jobs_and_fire_takes_schedules(house: House) -> None:
@@ -144,9 +144,9 @@ def test_claim_takes_one_off_jobs_and_fire_takes_schedules(house: House) -> None
     house.bed.pass_time(61)
     house.submit(once := house.job())
     house.bed.wake()
-    claimed = house.run(house.store.claim(scheduler, (), 100))
+    claimed = house.run(house.scheduling.claim(scheduler, (), 100))
     assert ([d.job_id for d in claimed.dispatches], claimed.firing) == ([once.id], True)
-    fired = house.run(house.store.fire(scheduler, 100))
+    fired = house.run(house.scheduling.fire(scheduler, 100))
     assert [d.job_id for d in fired.dispatches] == [schedule.id]
 
 
@@ -160,6 +160,8 @@ def test_no_partition_starves_under_overload(house: House, ready: bool) -> None:
             pass
         house.lose(scheduler, old)
     served = {
-        partition_of(d.job_id) for _ in range(14) for d in house.run(house.store.claim(scheduler, (), 100)).dispatches
+        partition_of(d.job_id)
+        for _ in range(14)
+        for d in house.run(house.scheduling.claim(scheduler, (), 100)).dispatches
     }
     assert len(served) == 64

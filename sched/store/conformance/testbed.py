@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import PARTITIONS, RunKey, new_job_id
@@ -19,7 +19,7 @@ from rota.sched.store.values import NewMember, Swept
 from rota.sched.store.views import Filter, JobView, Row, RowKind
 from rota.sched.timing.schedule import Once
 lazy from rota.sched.model.states import MemberKind
-lazy from rota.sched.store.protocol import Store, SyncLink
+lazy from rota.sched.store.protocol import Scheduling, Store, SyncLink
 lazy from rota.sched.store.transaction import Transaction
 
 __all__ = ["House", "Testbed"]
@@ -62,6 +62,8 @@ class House:
 
     def __post_init__(self) -> None:
         self.store = self.bed.store
+        self.scheduling: Scheduling = getattr(self.bed, "scheduling", cast("Scheduling", self.store))
+        """The testbed of a store with lanes has the scheduler's `Pacer` under this name."""
         self.link: SyncLink = self.store.link("conformance")
         self.sweep()  # the first sweep only renews leases, so get it out of the way
 
@@ -99,10 +101,10 @@ class House:
         self.bed.wake()
         found: list[Dispatch] = []
         while len(found) < limit:
-            claimed = self.run(self.store.claim(member, closed, limit - len(found)))
+            claimed = self.run(self.scheduling.claim(member, closed, limit - len(found)))
             found += claimed.dispatches
             if claimed.firing and len(found) < limit:
-                fired = self.run(self.store.fire(member, limit - len(found)))
+                fired = self.run(self.scheduling.fire(member, limit - len(found)))
                 found += fired.dispatches
                 if fired.dispatches or fired.skipped or fired.broken or fired.cancelled:
                     continue
@@ -112,7 +114,7 @@ class House:
 
     def open_queues(self) -> list[str]:
         """The queues that are not paused."""
-        return sorted(self.run(self.store.claim(self.join(), (), 0)).queues or ())
+        return sorted(self.run(self.scheduling.claim(self.join(), (), 0)).queues or ())
 
     def begin(self, worker: int, *dispatches: Dispatch) -> list[Begun]:
         return self.begins(worker, *dispatches).begun

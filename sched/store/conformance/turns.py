@@ -106,8 +106,8 @@ def test_tenants_with_generous_limits_do_not_wait_for_many_full_ones(house: Hous
     house.submit(*(house.job(tenant=f"t{n}") for n in [100, 150, 200] * 30))
     house.bed.wake()
     while house.find("job", limit=1):
-        house.run(house.store.claim(gate.scheduler, (), 500))
-    assert len(house.run(house.store.fire(gate.scheduler, 500)).dispatches) == 90
+        house.run(house.scheduling.claim(gate.scheduler, (), 500))
+    assert len(house.run(house.scheduling.fire(gate.scheduler, 500)).dispatches) == 90
 
 
 def test_a_lower_rate_does_not_count_from_a_start_that_never_was(house: House) -> None:

@@ -9,6 +9,7 @@ from rota.sched.model.attempts import AFTER_COMMIT, KEPT, LOG, NO_RESULT, Death
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.policy import TIES
 from rota.sched.model.states import SLEEPING, STATES, State, is_idle, is_pending, states_that
+from rota.sched.store.protocol import MAX_PAUSE
 lazy from rota.sched.model.limits.gates import DIGEST, ESCAPED, JOB, KEY_JSON, KEY_LIMIT
 
 
@@ -315,9 +316,6 @@ UNFINISHED = f"(h.result = '{NO_RESULT}' or h.goes_on)"
 """SQL that is true if a worker of 0.6 has committed row `h` of history before its handler had ended. This release never does."""
 RESULT_MAY_COME = "(select m.state from rota.member m where m.id = owner) = 'live'"
 """SQL that is true if the worker that wrote a row of history is live, and so can still add the handler's result."""
-
-MAX_PAUSE = 5.0
-"""The longest time between two queries of a scheduler for due jobs, in seconds."""
 
 
 def sleeps_past(at: str) -> str:

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from contextlib import AbstractContextManager, closing, suppress
 from dataclasses import replace
 from functools import partial
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import psycopg
 from psycopg import errors
@@ -34,6 +34,7 @@ from rota.sched.store.transaction import Query, Steps, Transaction, Work, apart,
 lazy import sqlalchemy as sa
 lazy from rota.sched.model.attempts import End, Standing
 lazy from rota.sched.model.edits import Change, Update
+lazy from rota.sched.store.lane_store import LaneStore
 lazy from rota.sched.store.postgres.connections import engines, user_writes
 lazy from rota.sched.store.postgres.connections.borrowed import run_on, run_on_async
 lazy from rota.sched.store.postgres.connections.outages import outages
@@ -81,10 +82,9 @@ class PostgresStore(Base):
 
     dialect = "postgresql"
 
-    bounds_lock_waits = True
+    bounds_lock_waits = has_lanes = True
 
     def __init__(self, url: str) -> None:
-        self.schedulers = {}
         scheme, _, rest = url.partition("://")
         try:
             split_url(url)  # first, so that no error message quotes part of a password as an option
@@ -302,7 +302,7 @@ class PostgresStore(Base):
     figures = static(lambda: members.figures)
     live_members = static(lambda: members.live_members)
     join = static(lambda: members.join)
-    beat = method(lambda: members.beat)
+    beat = static(lambda: members.beat)
     leave = method(lambda: members.leave)
     identity = static(lambda: members.identity)
 
@@ -412,6 +412,7 @@ class PostgresStore(Base):
     withdraw_groups = static(lambda: admission.withdraw_groups)
     ahead = static(lambda: admission.ahead)
     free_jobs = static(lambda: admission.free_jobs)
+    admit = method(lambda: admission.admit)
 
     redrive = method(lambda: redrive.redrive)
     discard = method(lambda: redrive.discard)
@@ -447,12 +448,16 @@ class PostgresStore(Base):
 
     earlier_runs = static(lambda: earlier.earlier_runs)
 
-    claim = method(lambda: claim.claim)
+    give_turns = static(lambda: claim.give_turns)
+    probe = static(lambda: claim.probe)
+    poll = static(lambda: claim.poll)
+    take_jobs = static(lambda: claim.take_jobs)
+    take_ready = static(lambda: claim.take_ready)
 
-    fire = method(lambda: fire_schedules.fire)
+    advance_schedules = method(lambda: fire_schedules.advance_schedules)
     settle_ticks = method(lambda: fire_schedules.settle_ticks)
 
-    listen = method(lambda: notifications.listen)
+    follow = method(lambda: notifications.follow)
 
     tenants = static(lambda: latest_rows.tenants)
     keys_of = static(lambda: latest_rows.keys_of)
@@ -474,6 +479,10 @@ class PostgresStore(Base):
     add_overdue_events = static(lambda: overdue.add_overdue_events)
 
     keep_house = method(lambda: housekeeping.keep_house)
+
+
+if TYPE_CHECKING:
+    _checked: type[LaneStore] = PostgresStore
 
 
 def _rows(connection: sa.Connection) -> PlainRows:

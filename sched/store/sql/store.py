@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache, cached_property
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base import extras
@@ -12,7 +12,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
 from rota.sched.store.common.changes import carry_out
 from rota.sched.store.first_use import method, static
-from rota.sched.store.protocol import PATIENCE
+from rota.sched.store.protocol import PATIENCE, Scheduling
 from rota.sched.store.sql import (
     gap_locks,
 )
@@ -493,6 +493,10 @@ class SqlStore(Base):
     add_overdue_events = method(lambda: overdue.add_overdue_events)
 
     keep_house = method(lambda: housekeeping.keep_house)
+
+
+if TYPE_CHECKING:
+    _checked: type[Scheduling] = SqlStore
 
 
 def _begin(connection: sa.Connection) -> None:

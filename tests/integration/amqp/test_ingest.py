@@ -23,6 +23,7 @@ from rota.sched.gateway.ingest import Ingest
 from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.request import new_job
+from rota.sched.scheduler.claims import scheduling_of
 from rota.sched.scheduler.dead_letters import Collector
 from rota.sched.store import open_store
 from rota.sched.store.values import NewMember
@@ -640,7 +641,7 @@ async def a_waiting_run(store, store_url):
         job = new_job(Call("send", {"to": "a"}, "mail"), Once())
         link.run(store.submit([job]))
         member = link.run(store.join(NewMember("scheduler", "here", 1, "0")))
-        (dispatch,) = link.run(store.claim(member, (), 10)).dispatches
+        (dispatch,) = link.run(scheduling_of(store).claim(member, (), 10)).dispatches
     return dispatch
 
 

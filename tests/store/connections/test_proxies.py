@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 import psycopg
 import pytest
+from rota.sched.scheduler.claims import scheduling_of
 from rota.sched.store import open_store
 from rota.sched.store.postgres.connections import hosts, own_session
 from rota.sched.store.postgres.fragments import CANCEL_NOTE, WAKE_CHANNEL
@@ -108,7 +109,7 @@ async def test_only_a_shared_session_counts_as_pooled(through, dialed, way, tria
 @pytest.mark.parametrize("way", ["proxy", "session"])
 async def test_a_scheduler_hears_notifications_through_a_proxy(through, store_url, way):
     store, heard = open_store(through(way)), []
-    listening = asyncio.create_task(store.listen(lambda: None, heard.append))
+    listening = asyncio.create_task(scheduling_of(store).listen(lambda: None, heard.append))
     try:
         await until_async(lambda: store.listening, "the LISTEN")
         async with await psycopg.AsyncConnection.connect(store_url, autocommit=True) as other:

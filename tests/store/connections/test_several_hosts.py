@@ -11,6 +11,7 @@ import pytest
 import sqlalchemy as sa
 from psycopg.conninfo import conninfo_to_dict
 from rota import Call, Client, Unreachable, UsageError, after
+from rota.sched.scheduler.claims import scheduling_of
 from rota.sched.store import open_store
 from rota.sched.store.transaction import Query, transaction
 from servers import Postgres, process
@@ -199,7 +200,10 @@ def test_a_handlers_transaction_and_the_idle_connections_leave_a_former_primary(
 
 async def test_the_listener_follows_the_other_connections(pair):
     old, new, store = pair
-    listener, link = asyncio.create_task(store.listen(lambda: None, lambda _: None)), store.async_link("test")
+    listener, link = (
+        asyncio.create_task(scheduling_of(store).listen(lambda: None, lambda _: None)),
+        store.async_link("test"),
+    )
     await until_async(lambda: store.listening)
     lose_standby(old)
     with pytest.raises(Unreachable, match="another host") as failed:

@@ -5,8 +5,8 @@ import math
 import pytest
 from rota import Breaker, Each, Limit
 from rota.sched.model.limits import PauseLimit, SetLimit
+from rota.sched.scheduler import pacing
 from rota.sched.store.conformance.limits import _Gate
-from rota.sched.store.postgres.jobs import pacing
 
 pytestmark = pytest.mark.tier("core")
 
@@ -20,13 +20,13 @@ def claims(house):
     def claim(gate, *keys, scheduler=None, limits=("api",), **job):
         member = scheduler or gate.scheduler
         house.claim(member, limit=0)
-        me = house.store.scheduler(member)
-        house.run(house.store.claim(member, (), 0))
+        me = house.scheduling.scheduler(member)
+        house.run(house.scheduling.claim(member, (), 0))
         gate.submit(*keys, **job)
         me.parts, me.held.limits, me.held.claimed, me.held.tight_until = range(64), limits, BATCH, 0.0
         me.set_lanes(())
         me.polls, me.load, me.expected_at = pacing.Polls(at=math.inf, asleep=False), pacing.Load(awake=True), 0.0
-        return len(house.run(house.store.claim(member, (), BATCH)).dispatches)
+        return len(house.run(house.scheduling.claim(member, (), BATCH)).dispatches)
 
     return claim
 

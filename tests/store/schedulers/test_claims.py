@@ -22,13 +22,15 @@ from rota.sched.broker.messages import Publish
 from rota.sched.broker.work import decode
 from rota.sched.member.stats import Stats
 from rota.sched.model.edits import Pause, Resume, Update
+from rota.sched.scheduler import pacing
+from rota.sched.scheduler.claims import Pacer, watermarks
 from rota.sched.scheduler.dispatch import Dispatcher
+from rota.sched.scheduler.lanes import TRAIL, LaneBook
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.store import open_store
 from rota.sched.store.conformance.limits import _Gate
 from rota.sched.store.postgres.fragments import HELD, SLOT_NOTE, WAKE_CHANNEL
-from rota.sched.store.postgres.jobs import notifications, pacing
-from rota.sched.store.postgres.jobs.lanes import TRAIL, LaneBook
+from rota.sched.store.postgres.jobs import notifications
 from rota.sched.store.postgres.jobs.notifications import _hear
 from rota.sched.store.postgres.jobs.order import NOTES
 from rota.sched.store.values import NewMember
@@ -96,9 +98,17 @@ async def watching(house: Any, store_url: str) -> AsyncIterator[Watch]:
     link = house.store.async_link("test")
     member = await link.run(house.store.join(NewMember("scheduler", "h", 1, "0")))
     dispatcher = Dispatcher(
-        house.store, link, watch, member, SimpleNamespace(valid=True), Depths(1000), Stats(), batch=500, window=2000
+        house.scheduling,
+        link,
+        watch,
+        member,
+        SimpleNamespace(valid=True),
+        Depths(1000),
+        Stats(),
+        batch=500,
+        window=2000,
     )
-    listening = house.store.listen(dispatcher.wake.set, lambda _: None)
+    listening = house.scheduling.listen(dispatcher.wake.set, lambda _: None)
     tasks = [asyncio.ensure_future(listening), asyncio.ensure_future(dispatcher.run(PATIENCE))]
     try:
         await until_async(lambda: house.store.listening)
@@ -217,12 +227,12 @@ def test_the_status_counts_a_due_job_that_claims_skip_because_it_is_locked(house
     house.submit(job)
     house.bed.pass_time(40)
     other.execute("select from rota.job where id = %s for update", [job.id])
-    state = house.store.scheduler(scheduler)
+    state = house.scheduling.scheduler(scheduler)
 
     def status():
         state.polls.at = state.polls.whole_at = 0.0
-        house.run(house.store.claim(scheduler, (), 10))
-        house.run(house.store.beat(scheduler, {}))
+        house.run(house.scheduling.claim(scheduler, (), 10))
+        house.run(house.store.beat(scheduler, watermarks(house.scheduling, scheduler)))
         return house.run(house.store.status())
 
     status()  # this claim passes the job
@@ -293,13 +303,13 @@ def test_schedulers_share_jobs_and_take_over_from_one_that_leaves(house):
 @pytest.mark.tier("core")
 @pytest.mark.shared
 def test_schedules_that_a_dead_scheduler_left_behind_are_found_at_once(house):
-    """Without `self.schedules.lower(START)` in `set_lanes` (sched/store/postgres/jobs/pacing.py), they wait a minute."""
+    """Without `self.schedules.lower(START)` in `set_lanes` (sched/scheduler/pacing.py), they wait a minute."""
     one, other = house.join(), house.join()
 
     def fired() -> int:
-        house.store.scheduler(one).polls.at = 0.0
-        house.run(house.store.claim(one, (), 100))
-        return len(house.run(house.store.fire(one, 100)).dispatches)
+        house.scheduling.scheduler(one).polls.at = 0.0
+        house.run(house.scheduling.claim(one, (), 100))
+        return len(house.run(house.scheduling.fire(one, 100)).dispatches)
 
     house.submit(*[house.job(when=Schedule(every=60)) for _ in range(50)])
     house.bed.pass_time(90)
@@ -321,7 +331,7 @@ create trigger deadlock before {} for each row execute function deadlock();
 
 
 def test_a_claim_repeated_after_a_deadlock_returns_all_its_runs(house):
-    """Without `taken` of `SchedulerState` (sched/store/postgres/jobs/pacing.py) the due job waits until it is missed."""
+    """Without `taken` of `SchedulerState` (sched/scheduler/pacing.py) the due job waits until it is missed."""
     scheduler, worker = house.join(), house.join("worker")
     again, due = house.job(), house.job()
     house.submit(again)
@@ -330,7 +340,7 @@ def test_a_claim_repeated_after_a_deadlock_returns_all_its_runs(house):
     house.submit(due)
     house.sql(DEADLOCK.format("update on rota.run"))
     house.bed.wake()
-    claimed = house.run(house.store.claim(scheduler, (), 10)).dispatches
+    claimed = house.run(house.scheduling.claim(scheduler, (), 10)).dispatches
     assert {d.job_id for d in claimed} == {again.id, due.id}
 
 
@@ -341,17 +351,17 @@ def test_fire_survives_a_deadlock(house):
     house.bed.pass_time(61)
     house.bed.wake()
     house.sql(DEADLOCK.format("insert on rota.run"))
-    house.run(house.store.claim(scheduler, (), 10))
-    assert [d.job_id for d in house.run(house.store.fire(scheduler, 10)).dispatches] == [job.id]
+    house.run(house.scheduling.claim(scheduler, (), 10))
+    assert [d.job_id for d in house.run(house.scheduling.fire(scheduler, 10)).dispatches] == [job.id]
 
 
 def test_a_scheduler_never_sleeps_before_it_has_asked_for_notifications(house):
     """A poll right after a claim says that the scheduler is awake. If it slept then, new jobs would wait for a second."""
     member = house.run(house.store.join(NewMember("scheduler", "h", 1, "0")))
     house.submit()
-    assert house.run(house.store.claim(member, (), 10)).dispatches
-    house.store.scheduler(member).polls.at = 0.0  # as after a late notification
-    assert any(house.run(house.store.claim(member, (), 10)).wait for _ in range(100))
+    assert house.run(house.scheduling.claim(member, (), 10)).dispatches
+    house.scheduling.scheduler(member).polls.at = 0.0  # as after a late notification
+    assert any(house.run(house.scheduling.claim(member, (), 10)).wait for _ in range(100))
     assert house.sql("select wakes_at > clock_timestamp() from rota.member") == [(True,)]
 
 
@@ -363,9 +373,9 @@ def quiet(house):
     member = house.join()
 
     def claim(closed=()):
-        house.run(house.store.claim(member, closed, 10))
-        house.store.scheduler(member).polls.quiet_at -= pacing.QUIET_SECONDS
-        return house.run(house.store.claim(member, closed, 10))
+        house.run(house.scheduling.claim(member, closed, 10))
+        house.scheduling.scheduler(member).polls.quiet_at -= pacing.QUIET_SECONDS
+        return house.run(house.scheduling.claim(member, closed, 10))
 
     return claim
 
@@ -389,7 +399,7 @@ def test_a_scheduler_is_not_quiet_with(reason, house, quiet):
 def test_a_scheduler_is_not_quiet_while_runs_are_held(house, quiet):
     house.submit()
     quiet()  # claims the job
-    (me,) = house.store.schedulers.values()
+    (me,) = house.scheduling.schedulers.values()
     me.polls.quiet_at = 0.0
     assert quiet().quiet
     house.sql(f"update rota.run set state = 'held', ready_at = {HELD}")
@@ -397,12 +407,16 @@ def test_a_scheduler_is_not_quiet_while_runs_are_held(house, quiet):
     assert not quiet().quiet
 
 
+def notify(house, note, wake=lambda: None):
+    _hear(house.store, note, lambda hint: house.scheduling.hear(wake, hint), print)
+
+
 @pytest.mark.parametrize("note", ["", SLOT_NOTE])
 def test_a_notification_ends_the_quiet_of_any_scheduler(note, house, quiet):
     assert quiet().quiet
-    (me,) = house.store.schedulers.values()
+    (me,) = house.scheduling.schedulers.values()
     me.parts, woken = [1], []  # another scheduler leads
-    _hear(house.store, note, lambda: woken.append(note), print)
+    notify(house, note, lambda: woken.append(note))
     assert woken
     assert not me.polls.quiet
     assert me.polls.at <= me.polls.usual_at < time.monotonic() + pacing.MAX_PAUSE
@@ -410,7 +424,7 @@ def test_a_notification_ends_the_quiet_of_any_scheduler(note, house, quiet):
 
 def announce(house, job):
     house.submit(job)
-    _hear(house.store, f"@j{partition_of(job.id)} 0 mail", lambda: None, print)
+    notify(house, f"@j{partition_of(job.id)} 0 mail")
 
 
 @pytest.mark.parametrize("paused", [False, True])
@@ -419,10 +433,10 @@ def test_a_notification_makes_a_scheduler_claim_from_its_queue_alone_but_not_fro
     house.submit()
     house.claim(member)
     house.sql("update rota.queue set paused = %s", paused)
-    house.store.scheduler(member).polls = pacing.Polls(at=math.inf, asleep=True)
+    house.scheduling.scheduler(member).polls = pacing.Polls(at=math.inf, asleep=True)
     house.submit(house.job(queue="other"))
     announce(house, job := house.job())
-    claimed = house.run(house.store.claim(member, (), 500))
+    claimed = house.run(house.scheduling.claim(member, (), 500))
     assert ([each.job_id for each in claimed.dispatches], claimed.queues) == ([] if paused else [job.id], None)
 
 
@@ -432,12 +446,12 @@ def test_a_job_does_not_overtake_an_earlier_one_whose_notification_is_late(house
     member = house.join()
     house.submit()
     house.claim(member)
-    me = house.store.scheduler(member)
+    me = house.scheduling.scheduler(member)
     me.polls, me.load = pacing.Polls(at=math.inf, asleep=not awake), pacing.Load(awake=awake, cold_at=math.inf)
     jobs = [next(job for job in iter(house.job, None) if partition_of(job.id) == part) for part in (7, 8, 7, 9)]
     for n, job in enumerate(jobs):
         announce(house, job) if n in announced else house.submit(job)
-    claimed = house.run(house.store.claim(member, (), 500))
+    claimed = house.run(house.scheduling.claim(member, (), 500))
     assert [each.job_id for each in sorted(claimed.dispatches)] == [job.id for job in jobs]
 
 
@@ -451,12 +465,12 @@ def test_a_notification_finds_its_jobs_although_polls_have_passed_them_during_a_
         ear.execute(f"listen {WAKE_CHANNEL}")
         house.run(house.store.submit(jobs, own_transaction=way != "in a transaction"))
         notes = heard(ear, house)
-    me, ((later,),) = house.store.scheduler(member), house.sql("select now() + interval '1 min'")
+    me, ((later,),) = house.scheduling.scheduler(member), house.sql("select now() + interval '1 min'")
     me.polls = pacing.Polls(at=math.inf, asleep=True)
     me.due._lows = dict.fromkeys(me.due, later)
     for note in notes:
-        _hear(house.store, note, lambda: None, print)
-    claimed = house.run(house.store.claim(member, (), 500))
+        notify(house, note)
+    claimed = house.run(house.scheduling.claim(member, (), 500))
     assert {each.job_id for each in claimed.dispatches} == {job.id for job in jobs}
 
 
@@ -464,13 +478,13 @@ def test_a_deep_poll_finds_the_job_of_a_long_transaction_whose_notification_is_m
     member = house.join()
     house.submit()
     house.claim(member)
-    me, job = house.store.scheduler(member), house.job()
-    monkeypatch.setattr("rota.sched.store.postgres.jobs.lanes.TRAIL", 0 * TRAIL)
+    me, job = house.scheduling.scheduler(member), house.job()
+    monkeypatch.setattr("rota.sched.scheduler.lanes.TRAIL", 0 * TRAIL)
     monkeypatch.setattr(pacing, "DEEP", 0 * TRAIL)
 
     def deep_poll():
         me.polls.at, me.polls.deep_at, me.polls.whole_at = 0.0, 0.0, math.inf
-        return [each.job_id for each in house.run(house.store.claim(member, (), 500)).dispatches]
+        return [each.job_id for each in house.run(house.scheduling.claim(member, (), 500)).dispatches]
 
     with psycopg.connect(store_url) as long:
         long.execute("select pg_current_xact_id()")
@@ -486,13 +500,13 @@ def test_a_deep_poll_finds_an_old_job_that_a_transaction_has_hidden(house, store
     member, job = house.join(), house.job()
     house.submit(house.job(when=Once(after=3600)))
     me, backdate = (
-        house.store.scheduler(member),
+        house.scheduling.scheduler(member),
         "update rota.job set next_run_at = now() - interval '1h' where id = %s",
     )
 
     def poll(whole_at=math.inf):
         me.polls.at, me.polls.deep_at, me.polls.whole_at = 0.0, 0.0, whole_at
-        return [each.job_id for each in house.run(house.store.claim(member, (), 500)).dispatches]
+        return [each.job_id for each in house.run(house.scheduling.claim(member, (), 500)).dispatches]
 
     with psycopg.connect(store_url) as long:
         if hidden == "by a lock":
@@ -511,10 +525,10 @@ def test_a_stream_of_notifications_does_not_keep_a_scheduler_from_polling(house)
     member, polled = house.join(), []
     house.submit()
     house.claim(member)
-    house.store.scheduler(member).polls = pacing.Polls(at=1e-9, asleep=True)
+    house.scheduling.scheduler(member).polls = pacing.Polls(at=1e-9, asleep=True)
     for _ in range(2):
         announce(house, house.job())
-        polled.append(house.run(house.store.claim(member, (), 500)).queues is not None)
+        polled.append(house.run(house.scheduling.claim(member, (), 500)).queues is not None)
     assert polled == [False, True]
 
 
@@ -523,7 +537,7 @@ def test_a_forged_notification_does_no_harm(house, note):
     member = house.join()
     house.submit()
     house.claim(member)
-    _hear(house.store, note, lambda: None, print)
+    notify(house, note)
     house.submit()
     assert len(house.claim(member)) == 1
 
@@ -533,10 +547,10 @@ def test_an_awake_scheduler_finds_a_job_in_a_queue_that_has_been_empty(house):
     member = house.join()
     house.submit(house.job(), house.job(queue="other"))
     house.claim(member)
-    me = house.store.scheduler(member)
+    me = house.scheduling.scheduler(member)
     me.polls, me.load = pacing.Polls(at=math.inf, asleep=False), pacing.Load(awake=True, hot_until={"mail": math.inf})
     house.submit(job := house.job(queue="other"))
-    assert [each.job_id for each in house.run(house.store.claim(member, (), 500)).dispatches] == [job.id]
+    assert [each.job_id for each in house.run(house.scheduling.claim(member, (), 500)).dispatches] == [job.id]
 
 
 def test_a_batch_announces_its_later_jobs_too(house, store_url):
@@ -554,9 +568,9 @@ def test_a_scheduler_does_not_sleep_while_notes_of_order_keys_are_left(house):
     house.submit()
     house.claim(member)
     house.sql("insert into rota.order_note (order_key) select n::text from generate_series(0, %s) n", NOTES)
-    _hear(house.store, "@o* 0 ", lambda: None, print)
-    house.store.scheduler(member).polls = pacing.Polls(at=math.inf, asleep=True)
-    assert house.run(house.store.claim(member, (), 10)).wait == 0
+    notify(house, "@o* 0 ")
+    house.scheduling.scheduler(member).polls = pacing.Polls(at=math.inf, asleep=True)
+    assert house.run(house.scheduling.claim(member, (), 10)).wait == 0
 
 
 def test_a_free_slot_costs_no_poll(house, monkeypatch):
@@ -566,10 +580,10 @@ def test_a_free_slot_costs_no_poll(house, monkeypatch):
     gate = _Gate(house, Limit("api", running=1))
     gate.submit(1, 2, 3)
     gate.end(*gate.begin())
-    _hear(house.store, SLOT_NOTE, lambda: None, print)
-    first = house.run(house.store.claim(gate.scheduler, (), 500))
-    assert len(house.run(house.store.fire(gate.scheduler, 500)).dispatches) == 1
-    then = house.run(house.store.claim(gate.scheduler, (), 500))
+    notify(house, SLOT_NOTE)
+    first = house.run(house.scheduling.claim(gate.scheduler, (), 500))
+    assert len(house.run(house.scheduling.fire(gate.scheduler, 500)).dispatches) == 1
+    then = house.run(house.scheduling.claim(gate.scheduler, (), 500))
     assert [(each.firing, each.queues, each.wait > 0) for each in (first, then)] == [
         (True, None, False),
         (False, None, True),
@@ -578,8 +592,8 @@ def test_a_free_slot_costs_no_poll(house, monkeypatch):
 
 async def test_behind_a_pooler_a_commit_wakes_the_scheduler(house, store_url, make_pgbouncer):
     store, woken = open_store(make_pgbouncer(store=store_url).url), asyncio.Event()
-    me = store.scheduler(1)
-    listening = asyncio.create_task(store.listen(woken.set, print))
+    me = (pacer := Pacer(store)).scheduler(1)
+    listening = asyncio.create_task(pacer.listen(woken.set, print))
     await woken.wait()
     woken.clear()
     me.polls.at, me.polls.rested_at = math.inf, 0.0

@@ -121,8 +121,8 @@ def test_a_concurrent_redrive_and_tick_do_not_overlap(house, first):
     house.run(line.end(line.second))
     line.due()
     house.bed.wake()
-    house.run(house.store.claim(line.scheduler, (), 100))
-    tick = house.store.fire(line.scheduler, 100)
+    house.run(house.scheduling.claim(line.scheduler, (), 100))
+    tick = house.scheduling.fire(line.scheduler, 100)
     with opened(house, tick if first == "tick" else redrive) as open_:
         house.run(redrive if first == "tick" else tick)
         open_.commit()
@@ -139,10 +139,10 @@ def test_two_schedulers_start_only_one_held_run(house):
     other = house.join()
     for scheduler in (line.scheduler, other):
         house.bed.wake()
-        house.run(house.store.claim(scheduler, (), 100))
+        house.run(house.scheduling.claim(scheduler, (), 100))
     assert line.states() == ["held", "held"]
-    with opened(house, house.store.fire(line.scheduler, 100)) as first:
-        second = Meanwhile(house, house.store.fire(other, 100))
+    with opened(house, house.scheduling.fire(line.scheduler, 100)) as first:
+        second = Meanwhile(house, house.scheduling.fire(other, 100))
         second.wait_for_lock()
         first.commit()
     assert second.join().dispatches == []
@@ -220,8 +220,8 @@ def test_concurrent_claims_ends_and_redrives_never_make_runs_overlap(house):
             with closing(house.store.link("stress")) as link, psycopg.connect(house.bed.url, autocommit=True) as eye:
                 while (now := time.monotonic()) < stop or (now < bound and eye.execute(enough).fetchone() != (True,)):
                     house.bed.wake()
-                    dispatches = link.run(house.store.claim(scheduler, (), 100)).dispatches
-                    dispatches += link.run(house.store.fire(scheduler, 100)).dispatches
+                    dispatches = link.run(house.scheduling.claim(scheduler, (), 100)).dispatches
+                    dispatches += link.run(house.scheduling.fire(scheduler, 100)).dispatches
                     refs = [(RunKey(d.job_id, d.scheduled_for), d.dispatch) for d in dispatches]
                     link.run(house.store.begin(worker, refs))
                     ends = [

@@ -226,8 +226,8 @@ def test_concurrent_changes_and_claims_neither_lose_nor_repeat_a_tick(house):
         with closing(house.store.link("claim")) as link:
             while not enough.is_set():
                 house.bed.wake()
-                claimed += len(link.run(house.store.claim(members[n], (), 100)).dispatches)
-                claimed += len(link.run(house.store.fire(members[n], 100)).dispatches)
+                claimed += len(link.run(house.scheduling.claim(members[n], (), 100)).dispatches)
+                claimed += len(link.run(house.scheduling.fire(members[n], 100)).dispatches)
         return claimed
 
     def change():

@@ -12,9 +12,10 @@ import pytest
 from rota.sched.base.ids import PARTITIONS, RunKey, new_job_id
 from rota.sched.model.attempts import End
 from rota.sched.model.limits import SetLimit
+from rota.sched.scheduler import pacing
 from rota.sched.store.postgres.connections.session import Session
 from rota.sched.store.postgres.fragments import HELD, array
-from rota.sched.store.postgres.jobs import admission, begin_and_end, limits, needs, order, pacing
+from rota.sched.store.postgres.jobs import admission, begin_and_end, limits, needs, order
 from rota.sched.store.postgres.jobs.claim import POLL, PROBE, READY, claim_text
 from rota.sched.store.postgres.reading import lists
 from rota.sched.store.postgres.upkeep import clock_changes, housekeeping
@@ -97,15 +98,15 @@ def keys(house) -> dict[str, list[tuple[RunKey, int]]]:
 
 def _plans_of_a_claim(house, member, closed=()):
     """The plans of POLL and CLAIM."""
-    me = house.store.scheduler(member)
+    me = house.scheduling.scheduler(member)
     for _ in range(2):  # the first poll finds the lanes
         me.polls.at = 0.0
-        poll = Plan(house, house.store.claim(member, closed, 500), POLL)
-        house.run(house.store.claim(member, closed, 0))
+        poll = Plan(house, house.scheduling.claim(member, closed, 500), POLL)
+        house.run(house.scheduling.claim(member, closed, 0))
     me.polls.at, me.polls.of_queue, me.polls.asleep, me.expected_at = math.inf, {}, not me.load.awake, 0.0
     me.due.sought = set(me.due.queues)
     me.held.any_limit = house.sql("select exists (select from rota.limits)")[0][0]
-    return poll, Plan(house, house.store.claim(member, closed, 500), claim_text(limits=me.held.any_limit))
+    return poll, Plan(house, house.scheduling.claim(member, closed, 500), claim_text(limits=me.held.any_limit))
 
 
 def test_hot_statements_use_their_indexes_on_a_full_store(house, keys):
@@ -152,8 +153,8 @@ def test_a_poll_of_many_queues_reads_the_lanes_only_of_those_with_rows(house, ke
     house.sql("update rota.run set queue = 'q7' where ready_at is not null")
     house.sql(JOBS, "q9", 3600, 1)
     poll, _ = _plans_of_a_claim(house, member)
-    house.store.scheduler(member).polls.at = 0.0
-    probe = Plan(house, house.store.claim(member, (), 500), PROBE)
+    house.scheduling.scheduler(member).polls.at = 0.0
+    probe = Plan(house, house.scheduling.claim(member, (), 500), PROBE)
     assert (probe.indexes("job"), probe.indexes("run")) == ({"job_due"}, {"run_ready"})
     assert probe.rows_discarded("job") + probe.rows_discarded("run") == 0
     assert max(node["Actual Loops"] for node in poll.nodes()) == 2 * PARTITIONS
@@ -396,13 +397,13 @@ def test_claims_skip_dead_rows_that_an_old_snapshot_keeps(house, store_url, monk
         for _ in range(2):
             house.sql("update rota.run set ready_at = clock_timestamp()")  # as after a redrive
             house.bed.wake()
-            while house.run(house.store.claim(member, (), 5000)).dispatches:
+            while house.run(house.scheduling.claim(member, (), 5000)).dispatches:
                 pass
             house.bed.sql("select pg_sleep(2.5)")  # longer than TRAIL
         plans = _plans_of_a_claim(house, member)
-        me = house.store.scheduler(member)
+        me = house.scheduling.scheduler(member)
         me.ready.sought = set(me.ready.queues)
-        return [plan.buffers for plan in (*plans, Plan(house, house.store.claim(member, (), 500), READY))]
+        return [plan.buffers for plan in (*plans, Plan(house, house.scheduling.claim(member, (), 500), READY))]
 
     with psycopg.connect(store_url) as old:
         old.execute("set transaction isolation level repeatable read")

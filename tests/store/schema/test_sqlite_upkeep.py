@@ -103,7 +103,7 @@ def test_each_tick_runs_once_after_the_clock_was_days_ahead(bed, house, misfire)
     def fire_after(days):
         bed.store.adjust = lambda _: begin + timedelta(days=days)
         house.keep_house()
-        house.run(house.store.fire(house.join(), 10))
+        house.run(house.scheduling.fire(house.join(), 10))
 
     fire_after(0)
     house.submit(house.job(when=cron("0 3 * * *", misfire=misfire)))

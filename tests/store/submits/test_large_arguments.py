@@ -70,7 +70,7 @@ def test_a_claim_copies_a_bounded_amount_and_the_next_ones_take_the_rest(place, 
     client.submit_many(call(n, text) for n in range(number))
     scheduler = house.join()
     house.bed.wake()
-    first = house.run(house.store.claim(scheduler, (), 500)).dispatches
+    first = house.run(house.scheduling.claim(scheduler, (), 500)).dispatches
     assert 0 < len(first) < number
     assert len(first) + len(house.claim(scheduler)) == number
 

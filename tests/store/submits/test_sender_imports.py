@@ -35,7 +35,7 @@ ON_FIRST_USE = {
         "store": "status values views",
         "store.common": "changes find_job limits needs on_conflict overdue redrive",
         "store.postgres": "causes filters reading upkeep",
-        "store.postgres.jobs": "admission begin_and_end changes claim fire_schedules limits needs pacing",
+        "store.postgres.jobs": "admission begin_and_end changes claim fire_schedules limits needs",
         "timing": "backlog edit plan",
     }.items()
     for name in names.split()

@@ -6,7 +6,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from rota.sched.store.postgres.jobs.lanes import START, TRAIL, LaneBook, share
+from rota.sched.scheduler.lanes import TRAIL, LaneBook
+from rota.sched.store.lane_store import START, share
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 LANES = [(part, queue) for part in (0, 1, 2) for queue in ("a", "b")]

@@ -9,8 +9,8 @@ in `rota.duty`), and only then reads which slots are free. If one statement did 
 the lock, and two schedulers could give away the same slot.
 """
 
-import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from datetime import datetime
 
 from psycopg.types.json import Jsonb
 from rota.sched.model.attempts import Dispatch
@@ -18,7 +18,8 @@ from rota.sched.model.limits import JOB
 from rota.sched.model.limits.admission import HeldGroup, Slot
 from rota.sched.model.states import is_under_way, takes_slot
 from rota.sched.store.common.limits.admission import free_of
-from rota.sched.store.common.limits.find_turns import BUSY_SCAN_PAUSE, SCAN_PAUSE, look
+from rota.sched.store.common.limits.find_turns import Bookmarks, look
+from rota.sched.store.lane_store import Admitted
 from rota.sched.store.postgres.fragments import (
     ALONE,
     FREE,
@@ -40,7 +41,6 @@ from rota.sched.store.postgres.jobs.overlap import NO_OWN_RUN
 from rota.sched.store.postgres.jobs.rates import NUMBERS
 from rota.sched.store.transaction import Query, Steps, first_value
 lazy from rota.sched.store.postgres.jobs.base import Base
-lazy from rota.sched.store.postgres.jobs.pacing import SchedulerState
 
 # Counts the slots in use. `ready_at` is the time at which a scheduler is to publish a run. A run that has one takes no
 # slot: it is held, or waits to be published again.
@@ -208,24 +208,20 @@ def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
     return free_of(free, busy)
 
 
-def admit(store: Base, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
-    """Starts held runs whose limits have room."""
-    now = yield from store.lock_turns()
-    me.held.bookmarks.scan_pause = BUSY_SCAN_PAUSE if time.monotonic() < me.load.backlog_until else SCAN_PAUSE
-    turns = yield from look(store, me.held.bookmarks, {queue for _, queue in me.schedules}, now, most)
+def admit(  # noqa: PLR0913, PLR0917 - as `LaneStore` declares it
+    store: Base, member: int, bookmarks: Bookmarks, queues: Collection[str], now: datetime, most: int
+) -> Steps[Admitted]:
+    turns = yield from look(store, bookmarks, queues, now, most)
     rows = []
     ways = {group: IN_TURN if group.begun else PROBE if group in turns.probes else ADMIT for group in turns.take}
     for statement in (ADMIT, PROBE, IN_TURN):
         if take := {group.limits: n for group, n in turns.take.items() if ways[group] is statement}:
-            params = {"member": me.member, "groups": quoted(take), "numbers": array(take.values())}
+            params = {"member": member, "groups": quoted(take), "numbers": array(take.values())}
             rows += yield Query(statement, params | {"paced": quoted(turns.paced)})
     given = {Dispatch(number, *run): limits for limits, number, *run, _ in rows if number}
     paused = yield from hold_paused([Dispatch(*run) for _, *run, doubtful in rows if doubtful and run[0]])
     found = [run for run in given if (run.job_id, run.scheduled_for) not in paused]
     if states := turns.states_after(given[run] for run in found):
         yield Query(STATES, {"states": Jsonb(dict(states)), "names": list(states)})
-    me.held.any = me.held.bookmarks.any_held
-    me.held.at = time.monotonic() + (0.0 if len(found) < len(rows) or len(rows) >= most else turns.wait)
-    if len(given) < len(rows):  # the limits of some runs have changed, so they are ready again
-        me.polls.at = 0.0
-    return found
+    wait = 0.0 if len(found) < len(rows) or len(rows) >= most else turns.wait
+    return Admitted(found, wait, any_ready=len(given) < len(rows))

@@ -5,7 +5,6 @@ from abc import abstractmethod
 from rota.sched.store.base import BaseStore
 lazy from rota.sched.store.postgres.connections.link import AsyncLink
 lazy from rota.sched.store.postgres.connections.listener import Listener
-lazy from rota.sched.store.postgres.jobs.pacing import SchedulerState
 
 
 class Base(BaseStore):
@@ -14,11 +13,6 @@ class Base(BaseStore):
     listener: Listener
     listening = False
     """Whether notifications arrive."""
-    schedulers: dict[int, SchedulerState]
-    """The state of each scheduler by member id. Only tests have more than one."""
-
-    def scheduler(self, member: int) -> SchedulerState:
-        return self.schedulers.setdefault(member, SchedulerState(member))
 
     @property
     @abstractmethod

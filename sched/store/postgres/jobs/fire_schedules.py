@@ -10,18 +10,16 @@ A job's row stays locked while its ticks are planned, so two schedulers never pl
 separate statement after the lock, so that its snapshot includes the work of the previous lock holder.
 """
 
-import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from operator import itemgetter
 
-from rota.sched.base.errors import Superseded
 from rota.sched.model.attempts import Dispatch
 from rota.sched.model.backfill import GIVE_WAY, GIVEN_TURN
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.states import follows_claim, is_admitted
-from rota.sched.store.common.limits.declarations import catch_up
 from rota.sched.store.common.needs.graph import cancel_children
+from rota.sched.store.lane_store import Advanced, Lane, Walk
 from rota.sched.store.postgres.ends import ticks_to_history
 from rota.sched.store.postgres.fragments import (
     ALONE,
@@ -41,15 +39,12 @@ from rota.sched.store.postgres.fragments import (
     text_array,
     tick,
 )
-from rota.sched.store.postgres.jobs.admission import admit
 from rota.sched.store.postgres.jobs.changes import CANCEL_RUNS
-from rota.sched.store.postgres.jobs.claim import DISPATCH, expires
+from rota.sched.store.postgres.jobs.claim import DISPATCH, expires, if_live
 from rota.sched.store.postgres.jobs.overlap import HAS_TURN, NO_OWN_RUN
-from rota.sched.store.postgres.jobs.pacing import POLL_SECONDS, SchedulerState
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Query, Steps
 from rota.sched.store.values import Fired
 lazy from rota.sched.store.postgres.jobs.base import Base
-lazy from rota.sched.store.postgres.jobs.lanes import Lane, Walk
 
 _DUE = f"""j.queue, j.next_run_at, j.held, j.id::text, {tick("j.scheduled_for")}, j.schedule::text, j.runs_left, j.missed,
     j.zone_data, j.ahead"""
@@ -164,17 +159,10 @@ where r.job_id = %(id)s and r.scheduled_for = x.tick and r.{state_that(follows_c
 """
 
 
-@transaction(pinned=True, generic=True)
-def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
-    me = store.scheduler(member)
-    renewing = me.held.any and (yield from catch_up(store))
-    admitted = (yield from admit(store, me, limit)) if me.held.any else []
-    if renewing:
-        me.held.any, me.held.at, me.polls.at = True, 0.0, 0.0
-    if not me.ticks.due:
-        return Fired(sorted(admitted), [], 0, 0)
-    walk = me.schedules.walk()
-    plan, due = yield from _due(me, walk, limit)
+def advance_schedules(  # noqa: PLR0913 - as `LaneStore` declares it
+    store: Base, member: int, parts: Sequence[int], walk: Walk, limit: int, *, any_free: bool
+) -> Steps[Advanced]:
+    plan, due = yield from _due(member, parts, walk, limit, any_free=any_free)
     cancelled, fired = 0, []
     if due is not None:
         cancelled = yield from _cancel_replaced(store, plan)
@@ -184,37 +172,25 @@ def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
         if len(fired) < len(plan.fired):
             published = {job_id for _, job_id, *_ in fired}
             yield Query(POSTPONE, {"ids": sorted({each.job_id for each in plan.fired} - published)})
-    # Update the state last: after a deadlock, everything above runs again.
-    me.schedules.walked(walk, due or [], plan.now, limit, limit)
-    # The held ticks may be able to start at once. So may a backfilled run that has waited for a tick which is now skipped.
-    if len(fired) < len(plan.fired) or (me.ticks.any_free and plan.skipped):
-        me.held.any, me.held.at = True, 0.0
-    me.ticks.any_free, me.polls.at = False, 0.0
-    if due is None and me.ticks.at <= time.monotonic():  # other sessions have locked all due rows
-        me.polls.at = me.ticks.at = time.monotonic() + POLL_SECONDS
-    dispatches = [*admitted, *(Dispatch(*row) for row in fired)]
-    return Fired(sorted(dispatches), plan.broken, len(plan.skipped), cancelled)
+    result = Fired([Dispatch(*row) for row in fired], plan.broken, len(plan.skipped), cancelled)
+    return Advanced(plan.now, result, due, any_held=len(fired) < len(plan.fired))
 
 
-def _due(me: SchedulerState, walk: Walk, limit: int) -> Steps[tuple[TickPlan, list[tuple[Lane, datetime]] | None]]:
-    """Locks due schedules and plans their ticks.
-
-    Returns the plan, and a list with the queue (as a `Lane`) and due time of each schedule that was due. The list tells
-    the scheduler from which time to read next. It is None if there was no schedule to advance.
-    """
+def _due(
+    member: int, parts: Sequence[int], walk: Walk, limit: int, *, any_free: bool
+) -> Steps[tuple[TickPlan, list[tuple[Lane, datetime]] | None]]:
+    """Locks due schedules and plans their ticks. Also returns `Advanced.due`."""
     params = {
-        "member": me.member,
-        "parts": array(me.parts),
+        "member": member,
+        "parts": array(parts),
         "queues": quoted(walk.queues),
         "lows": [low.isoformat() if low.year > 1 else "-infinity" for low in walk.lows],
         "limit": limit,
     }
-    rows = yield Query(FIRE, params)
-    if not rows:
-        raise Superseded(f"scheduler {me.member} was declared dead and cannot claim")
+    rows = if_live(member, (yield Query(FIRE, params)))
     now, *_ = rows[0]
     rows = [(queue, *rest) for _, queue, *rest in rows if queue is not None]
-    if me.ticks.any_free:
+    if any_free:
         rows += yield Query(FREE, params)
     jobs, plan = [Due(*job) for _queue, _due_at, _held, *job in rows], TickPlan(now)
     live: dict[str, tuple[int, Beside | None]] = {}

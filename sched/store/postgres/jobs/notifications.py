@@ -10,14 +10,14 @@ import re
 import time
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
-from typing import NoReturn
+from typing import Literal, NoReturn
 
+from rota.sched.store.lane_store import Hint
 from rota.sched.store.postgres.connections.listener import AGAIN_SECONDS, Subscription
 from rota.sched.store.postgres.fragments import CANCEL_NOTE, JOBS, NEEDS_NOTE, SLOT_NOTE, TURNS, WAKE_CHANNEL
 from rota.sched.store.protocol import PATIENCE
 lazy from rota.sched.store.postgres.connections.link import AsyncLink
 lazy from rota.sched.store.postgres.jobs.base import Base
-lazy from rota.sched.store.postgres.jobs.pacing import SchedulerState
 
 log = logging.getLogger(__name__)
 
@@ -32,14 +32,16 @@ _NAMED = re.compile(r"@(.)([0-9]{1,2}|[*+]) ([0-9]{1,12}(?:\.[0-9]+)?) (\S*)(?: 
 """A notification that names a lane (`naming` in fragments.py)."""
 
 
-async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
+async def follow(
+    store: Base, hear: Callable[[Hint], None], asleep: Callable[[], bool], cancelled: Callable[[str], None]
+) -> None:
     def hearing(now: bool) -> None:  # noqa: FBT001 - as `Subscription` calls it
         store.listening = now
         if now:
-            _hear(store, "0", wake, cancelled)  # earlier notifications were missed
+            _hear(store, "0", hear, cancelled)  # earlier notifications were missed
 
     def heard(note: str, pauses: Sequence[float] | None = None) -> None:
-        _hear(store, note, wake, cancelled, echo=pauses is not None)
+        _hear(store, note, hear, cancelled, echo=pauses is not None)
         pauses = ECHO_SECONDS if pauses is None else pauses
         if former := echoes.pop(note, None):
             former.cancel()
@@ -52,7 +54,7 @@ async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str
         await store.listener.listen(Subscription([WAKE_CHANNEL], heard, hearing))
         log.info("the store is behind a pooler, so schedulers get no notifications, and poll for due jobs")
         try:
-            await _follow_commits(store, link, wake)
+            await _follow_commits(link, hear, asleep)
         except Exception as error:  # noqa: BLE001 - the scheduler works without this
             log.warning("cannot look for commits, so schedulers poll for due jobs once a second: %s", error)
         finally:
@@ -60,58 +62,43 @@ async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str
         await asyncio.sleep(AGAIN_SECONDS)
 
 
-async def _follow_commits(store: Base, link: AsyncLink, wake: Callable[[], None]) -> NoReturn:
-    """Makes schedulers poll their hot queues after any commit on the server, and all queues as often as they can afford.
-
-    `pg_current_snapshot()` shows a commit without reading a table.
-    """
+async def _follow_commits(link: AsyncLink, hear: Callable[[Hint], None], asleep: Callable[[], bool]) -> NoReturn:
+    """Reports any commit on the server. `pg_current_snapshot()` shows one without reading a table."""
     seen = None
     while True:
         await asyncio.sleep(PROBE_SECONDS)
-        if not all(each.load.awake for each in store.schedulers.values()):
+        if asleep():
             connection = await link.connection()
             connection.deadline = time.monotonic() + PATIENCE
             snapshot = await (await connection.execute("select pg_current_snapshot()::text")).fetchone()
             if snapshot != seen:
                 seen = snapshot
-                for scheduler in store.schedulers.values():
-                    polls, scheduler.held.at, scheduler.expected_at = scheduler.polls, 0.0, 0.0
-                    polls.at = min(polls.at, polls.rested_at)
-                    polls.of_queue |= dict.fromkeys(scheduler.load.hot(), 0.0)
-                wake()
+                hear(Hint("commit"))
 
 
 def _hear(
-    store: Base, note: str, wake: Callable[[], None], cancelled: Callable[[str], None], *, echo: bool = False
+    store: Base, note: str, hear: Callable[[Hint], None], cancelled: Callable[[str], None], *, echo: bool = False
 ) -> None:
     if note.startswith(CANCEL_NOTE):
         cancelled(note.removeprefix(CANCEL_NOTE))
-        return
-    if note.startswith(NEEDS_NOTE):
+    elif note.startswith(NEEDS_NOTE):
         store.on_waiters(re.findall("[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}", note))
-        return
-    for scheduler in store.schedulers.values():
-        if _concerns(scheduler, note, echo=echo):
-            scheduler.expected_at = 0.0
-            scheduler.polls.stir()
-            wake()
+    else:
+        hear(_hint(note, echo=echo))
 
 
-def _concerns(me: SchedulerState, note: str, *, echo: bool) -> bool:
-    """Lets a scheduler take in a notification. Any role can forge one, so it is only a hint of where to look."""
+def _hint(note: str, *, echo: bool) -> Hint:
     if note == SLOT_NOTE:
-        if acts := me.leads or me.polls.quiet:
-            me.held.at = 0.0
-        return acts
+        return Hint("room")
     if not (named := _NAMED.fullmatch(note)):
-        me.polls.at = me.held.at = 0.0
-        if note.isdecimal() and len(note) < 12:
-            me.lower(datetime.fromtimestamp(int(note), UTC))
-        return True
+        is_time = note.isdecimal() and len(note) < 12
+        return Hint("anything", since=datetime.fromtimestamp(int(note), UTC) if is_time else None)
     kind, part, seconds, queue, since = named.groups()
-    if kind == TURNS:
-        me.any_note = True
-        return True
     delay = float(seconds) + 1e-6 * echo  # an echo polls, because the jobs that it is to find may be due later
     low = datetime.fromtimestamp(int(since), UTC) if since else None
-    return me.seek(me.due if kind == JOBS else me.ready, int(part) if part.isdecimal() else None, queue, delay, low)
+    return Hint(hint_kind(kind), int(part) if part.isdecimal() else None, queue, delay, low)
+
+
+def hint_kind(letter: str) -> Literal["jobs", "ready", "turns"]:
+    """The kind of hint that a letter in a notification, or in a row of GIVE_TURNS, stands for."""
+    return "turns" if letter == TURNS else "jobs" if letter == JOBS else "ready"

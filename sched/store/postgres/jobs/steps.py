@@ -15,7 +15,6 @@ from rota.sched.model.steps import EARLIER, KEPT_KEYS, SHOWN, SHOWN_BYTES, NewSi
 from rota.sched.store.postgres.fragments import (
     ASLEEP,
     DURABLE,
-    MAX_PAUSE,
     RUNS,
     SAME_RUN,
     naming,
@@ -24,6 +23,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.key_order import order_of, text_in_order
+from rota.sched.store.protocol import MAX_PAUSE
 from rota.sched.store.transaction import Query, Steps, first_value, transaction
 from rota.sched.store.views import SIGNAL_COLUMNS, STEP_COLUMNS, Row
 lazy from rota.sched.model.attempts import End

@@ -1,7 +1,7 @@
 """Lists and the status. None of these statements counts a large table.
 
 A *lane* is one partition of one queue. Its *low watermark* is a time before which it has no due jobs left, so a scan
-can start there (jobs/lanes.py).
+can start there (`sched/scheduler/lanes.py`).
 """
 
 from collections import Counter
@@ -20,6 +20,7 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.limits.find_turns import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines
+from rota.sched.store.lane_store import share
 from rota.sched.store.postgres.create_history_days import ATTACHED, DAY, TABLES
 from rota.sched.store.postgres.filters import ASKS, ERROR_TEXTS, ERRORS, conditions, parameters
 from rota.sched.store.postgres.fragments import (
@@ -42,7 +43,6 @@ from rota.sched.store.postgres.fragments import (
 )
 from rota.sched.store.postgres.jobs.earlier import REACHED
 from rota.sched.store.postgres.jobs.held import NOTED
-from rota.sched.store.postgres.jobs.lanes import share
 from rota.sched.store.postgres.jobs.order import heads
 from rota.sched.store.postgres.key_order import row_in_order
 from rota.sched.store.postgres.reading.latest_rows import latest, searched_since

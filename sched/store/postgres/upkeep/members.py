@@ -81,9 +81,8 @@ def _use_broker(new: NewMember, broker: str) -> Steps[None]:
 
 
 @transaction(single=True, again=True)
-def beat(store: Base, member: int, stats: Mapping[str, Any], watermark: int | None = None) -> Steps[str | None]:
-    lows = store.schedulers[member].due.lowest if member in store.schedulers else {}
-    rows = yield Query(BEAT, [*_figures({**stats, "seen": lows} if lows else stats), watermark, member])
+def beat(member: int, stats: Mapping[str, Any], watermark: int | None = None) -> Steps[str | None]:
+    rows = yield Query(BEAT, [*_figures(stats), watermark, member])
     return rows[0][0] if rows else None
 
 

@@ -1,8 +1,7 @@
 """The order in which a scheduler's claims read lanes, and the time from which they read each lane. Pure.
 
-A job's id assigns it to one of 64 *partitions*, which the schedulers divide among them. A *lane* is one partition of
-one queue. A *claim* takes due jobs, and a *walk* is the order in which one claim reads the lanes. Each walk starts
-after the lane that was served last, so no lane starves under overload.
+A *lane* is one partition of one queue. A *claim* takes due jobs, and a *walk* is the order in which one claim reads the
+lanes. Each walk starts after the lane that was served last, so no lane starves under overload.
 
 Every lane has a *low watermark*: the due time from which claims read it. All rows that were due earlier are gone, so
 claims skip their dead index entries, which an old snapshot can keep for hours. The watermark trails the claims by
@@ -13,34 +12,11 @@ finds a row below the watermark, the watermark moves back to that row.
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
-from typing import NamedTuple
+from datetime import datetime, timedelta
 
-from rota.sched.base.ids import PARTITIONS
+from rota.sched.store.lane_store import START, Lane, Walk
 
 TRAIL = timedelta(seconds=2)
-START = datetime.min.replace(tzinfo=UTC)
-
-Lane = tuple[int, str]
-
-
-def share(member: int, schedulers: Sequence[int]) -> list[int]:
-    """The partitions of a scheduler: every n-th, if n schedulers are live.
-
-    Schedulers may disagree for a moment, and then claim from the same partitions. That is safe, because each claim locks its
-    rows and skips locked ones.
-    """
-    if member not in schedulers:
-        return []
-    return list(range(sorted(schedulers).index(member), PARTITIONS, len(schedulers)))
-
-
-class Walk(NamedTuple):
-    """The lanes in the order in which a claim reads them, each with its low watermark."""
-
-    parts: tuple[int, ...]
-    queues: tuple[str, ...]
-    lows: list[datetime]
 
 
 class LaneBook:

@@ -1,6 +1,6 @@
 """When a scheduler polls, which lanes it claims from, and how long it sleeps.
 
-A *poll* finds out what is due, and a *claim* takes it (claim.py). A *lane* is one partition of one queue, and its
+A *poll* finds out what is due, and a *claim* takes it (claims.py). A *lane* is one partition of one queue, and its
 *watermark* is the due time from which claims read it (lanes.py). A *held* run waits until its limits have room. A
 *ready* run waits to be published again. A queue's *cap* limits its runs that are published but have not begun. A queue
 that has reached its cap is *closed*, and claims skip it.
@@ -16,12 +16,12 @@ import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import NamedTuple
 
 from rota.sched.base.ids import NAME, PARTITIONS
+from rota.sched.scheduler.lanes import TRAIL, LaneBook
 from rota.sched.store.common.limits.find_turns import Bookmarks
-from rota.sched.store.postgres.fragments import MAX_PAUSE
-from rota.sched.store.postgres.jobs.lanes import START, TRAIL, Lane, LaneBook
+from rota.sched.store.lane_store import START, Hint, Lane, Poll
+from rota.sched.store.protocol import MAX_PAUSE
 lazy from rota.sched.model.attempts import Dispatch
 
 POLL_SECONDS, POLL_SHARE = 1.0, 0.05
@@ -67,35 +67,6 @@ TIGHT_SECONDS = 0.25
 
 If no limit had that much room, claims skip the check for this many seconds.
 """
-
-
-class Poll(NamedTuple):
-    """The row that POLL returns.
-
-    now: the store's time.
-    soon: for each queue with a job or run that is due within a minute, the seconds until then.
-    schedule_s: the seconds until a schedule is due. None if the scheduler has none.
-    any_held, any_free: as in `Held` and `Ticks`.
-    due: the partition and queue of each lane that has due rows, and since when a job is due and a run is ready there.
-    queues: the queues that are not paused, with their caps.
-    schedulers: the ids of the live schedulers.
-    any_running: whether a worker executes a run.
-    any_line, any_note: whether an order key is in use, and whether the next job of such a key may have to become due.
-    writers: the ids of the server's open transactions that have written or locked a row.
-    """
-
-    now: datetime
-    soon: dict[str, float] | None
-    schedule_s: float | None
-    any_held: bool
-    any_free: bool
-    due: list[tuple[int, str, str | None, str | None]] | None
-    queues: dict[str, int] | None
-    schedulers: list[int]
-    any_running: bool
-    any_line: bool = False
-    any_note: bool = False
-    writers: Sequence[str] = ()
 
 
 @dataclass
@@ -194,6 +165,10 @@ class Load:
         if full:
             self.backlog_until = now + BUSY_SECONDS
 
+    def rest_cold(self, began: float, took: float) -> None:
+        """Plans the next read of the other queues, after one that has taken these seconds."""
+        self.cold_at = began + min(MAX_COLD_SECONDS, took / COLD_SHARE)
+
     def hot(self) -> list[str]:
         now = time.monotonic()
         self.hot_until = {queue: until for queue, until in self.hot_until.items() if until > now}
@@ -234,7 +209,7 @@ class Ticks:
 
 @dataclass
 class SchedulerState:
-    """The store's memory of a scheduler between claims."""
+    """What a scheduler remembers between claims."""
 
     member: int
     parts: Sequence[int] = ()
@@ -302,6 +277,49 @@ class SchedulerState:
         else:
             book.sought.add(queue)
         return True
+
+    def take_in(self, hint: Hint) -> bool:
+        """Notes where to look. Returns whether this scheduler has to act."""
+        match hint.kind:
+            case "jobs" | "ready":
+                book = self.due if hint.kind == "jobs" else self.ready
+                return self.seek(book, hint.part, hint.queue, hint.seconds, hint.since)
+            case "turns":
+                self.any_note = True
+            case "room":
+                if not (self.leads or self.polls.quiet):
+                    return False
+                self.held.at = 0.0
+            case "anything":
+                self.polls.at = self.held.at = 0.0
+                if hint.since:
+                    self.lower(hint.since)
+            case "commit":  # poll the hot queues, and all queues as often as the scheduler can afford
+                self.polls.at, self.held.at = min(self.polls.at, self.polls.rested_at), 0.0
+                self.polls.of_queue |= dict.fromkeys(self.load.hot(), 0.0)
+        return True
+
+    def hear(self, hint: Hint) -> bool:
+        """Takes in a notification. Returns whether the next claim has to begin at once."""
+        if acts := self.take_in(hint):
+            self.expected_at = 0.0
+            if hint.kind != "commit":  # the commit may be of another database
+                self.polls.stir()
+        return acts
+
+    def before_claim(self, closed: Collection[str]) -> None:
+        """Makes the claim poll if it has new lanes, or no known cause."""
+        if self.set_lanes(closed) or time.monotonic() < self.expected_at:
+            self.polls.at = 0.0
+        self.expected_at = math.inf
+
+    def decide_to_poll(self) -> bool:
+        """Whether this claim polls. A sleeping scheduler puts a due poll off once, to take the jobs of a notification first."""
+        polls, asleep = self.polls, not self.load.awake
+        due = time.monotonic() >= polls.next_at or polls.asleep is not asleep
+        notified = asleep and bool(self.due.sought or self.ready.sought)
+        polls.put_off = due and notified and not polls.put_off and polls.at > 0
+        return due and not polls.put_off
 
     def lanes_to_claim(self) -> list[Lane]:
         """The lanes from which an awake scheduler claims jobs unasked: those of its hot queues."""
