@@ -656,6 +656,9 @@ class Statements(Protocol):
 
     # Reads steps and signals.
 
+    def newer_workers(self, key: RunKey) -> Steps[list[Mapping[str, Any]]]:
+        """The `stats` of the live workers that have joined after a run's own, and before one of its calls has begun."""
+
     def steps_of(self, key: RunKey, name: str | None = None) -> Steps[list[Step]]:
         """All steps of a run, or the one with this name."""
 

@@ -73,7 +73,11 @@ def conclude(attempt: Attempt, value: Any, error: BaseException | None, *, await
         yield from roll_back(attempt, error, awaited=awaited)
     elif attempt.steps and not attempt.block and (request := attempt.steps.last_request()):  # else the block makes it
         yield from attempt.steps.pools.request(attempt, request, awaited=awaited)
-    yield from _commit(attempt, value, error, awaited=awaited)
+    try:
+        yield from _commit(attempt, value, error, awaited=awaited)
+    finally:
+        if attempt.steps and attempt.halt and not isinstance(error, GeneratorExit):
+            yield from attempt.steps.defer_stop(awaited=awaited)
 
 
 def _commit(attempt: Attempt, value: Any, error: BaseException | None, *, awaited: bool) -> Work[None]:

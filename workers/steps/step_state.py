@@ -12,11 +12,11 @@ from functools import cached_property
 from typing import Any
 
 from rota.sched.base.chance import CHANCE
-from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.errors import Refused, Unreachable, UsageError
 from rota.sched.base.stored_words import OUTSIDE
-from rota.sched.handlers.exceptions import Cancel, NoRetry
+from rota.sched.handlers.exceptions import Cancel, NoRetry, UnknownArgument
 from rota.sched.model.steps import MOST_STEPS, RUN_LIMIT, Step, call_name, timer_name
-from rota.sched.store.common.steps import keep_calls, stored_steps
+from rota.sched.store.common.steps import has_newer_worker, keep_calls, stored_steps
 from rota.sched.store.transaction import Transaction, Work, run_awaited
 from rota.workers.attempts.attempt import Attempt, FailedStep, Halt
 from rota.workers.attempts.judge_attempt import judge, off_path, summary_of
@@ -54,6 +54,8 @@ class StepState:
     """The `TaskOrder` of an async handler."""
     after_hand_over: str | None = None
     """The first step or wait that has begun after the job has replaced itself."""
+    _deferral: Exception | None = None
+    """Set if the resume has stopped. This error would leave the run to other workers instead."""
 
     def __init__(self, attempt: Attempt, pools: Pools, deadline: float, thread: int) -> None:
         if attempt.handler.hosted:
@@ -128,7 +130,23 @@ class StepState:
             cause += ", or its work outside the steps is slow"
         refusal = off_path(missed.name, f"{cause}. {missed.remedy}", Refused if may_pass else NoRetry, stopped=True)
         refusal.__cause__ = error
+        if not (may_pass or attempt.halt or attempt.is_trial):
+            self._deferral = off_path(missed.name, str(refusal), UnknownArgument, stopped=True)
         return self.refuse(refusal)
+
+    def defer_stop(self, *, awaited: bool) -> Work[None]:
+        """Leaves a stopped run to a newer worker, if there is one. During a deploy, the missed call may be of newer code."""
+        attempt = self.attempt
+        if self._deferral and not attempt.lost:
+            request = has_newer_worker(self.store, attempt.run.key, attempt.delivered.queue)
+            error: Exception | None = self._deferral
+            try:
+                error = error if (yield from self.pools.request(attempt, request, awaited=awaited)) else None
+            except Unreachable as outage:
+                error = outage
+            if error:
+                attempt.halt = None
+                attempt.halt = Halt(judge(attempt, None, error, CHANCE.random()), error)
 
     @property
     def patience(self) -> int:

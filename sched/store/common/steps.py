@@ -35,6 +35,12 @@ def stored_steps(store: Store, key: RunKey, name: str | None = None) -> Steps[li
     return (yield from store.steps_of(key, name))
 
 
+@transaction(reads=True, single=True, again=True)
+def has_newer_worker(store: Store, key: RunKey, queue: str) -> Steps[bool]:
+    """Whether a worker with newer code may have stored a call of a run. One that has not named its queues yet counts."""
+    return any(queue in (stats.get("serves") or [queue]) for stats in (yield from store.newer_workers(key)))
+
+
 @transaction(pinned=True)
 def decide(store: Store, key: RunKey, fence: int, wait: Wait, asking: Asking | None = None) -> Steps[Step | None]:
     """Begins a wait, or ends it if a signal has come or its time is over.

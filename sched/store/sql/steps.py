@@ -2,7 +2,7 @@
 
 import json
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import sqlalchemy as sa
@@ -111,6 +111,13 @@ def requests_of(runs: Sequence[RunKey]) -> Steps[list[tuple[Any, ...]]]:
 def asks(columns: Any) -> sa.ColumnElement[bool]:
     """Whether a run has an open wait for approvals."""
     return sa.exists().where(t.of_run(t.step, columns), _s.ended_at.is_(None), *_HAS_REQUEST)
+
+
+def newer_workers(key: RunKey) -> Steps[list[Mapping[str, Any]]]:
+    m, owner = t.member.c, sa.select(t.run.c.owner).where(t.of_run(t.run, key)).scalar_subquery()
+    latest = sa.select(sa.func.max(_s.begun_at)).where(t.of_run(t.step, key)).scalar_subquery()
+    newer = sa.select(m.stats).where(m.kind == "worker", m.state == "live", m.id > owner, m.started_at <= latest)
+    return [json.loads(stats) for (stats,) in (yield Query(newer))]
 
 
 def lock_attempt(store: Base, key: RunKey, fence: int) -> Steps[str | None]:

@@ -4,7 +4,7 @@ The trigger `wake_for_signal` wakes a run at the commit of a signal.
 """
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from psycopg.types.json import Jsonb
@@ -108,6 +108,10 @@ CALLS_OF, CALLERS = (
 )
 
 STEPS = f"select {', '.join(_AS_TEXT.get(name, name) for name in Step._fields)} from rota.step where {_OF_RUN}"
+NEWER_WORKERS = f"""
+select stats from rota.member where kind = 'worker' and state = 'live' and id > (select owner from rota.run where {_OF_RUN})
+  and started_at <= (select max(begun_at) from rota.step where {_OF_RUN})
+"""
 LOCK_ATTEMPT = f"""
 select {tick("clock_timestamp()")} from (
   select from rota.run where {_OF_RUN} and fence = %(fence)s and state = 'running' for no key update offset 0) r
@@ -226,6 +230,10 @@ def steps_of(key: RunKey, name: str | None = None) -> Steps[list[Step]]:
 def requests_of(runs: Sequence[RunKey]) -> Steps[list[tuple[Any, ...]]]:
     rows = yield Query(REQUESTS_OF, [text_array(each) for each in zip(*runs, strict=True)])
     return [(RunKey(job_id, at), *rest) for job_id, at, *rest in rows]
+
+
+def newer_workers(key: RunKey) -> Steps[list[Mapping[str, Any]]]:
+    return [stats for (stats,) in (yield Query(NEWER_WORKERS, _run(key)))]
 
 
 def lock_attempt(key: RunKey, fence: int) -> Steps[str | None]:
