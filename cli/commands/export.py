@@ -115,7 +115,6 @@ def _write(client: Client, day: str, which: Mapping[str, Any], sink: BinaryIO) -
     for run in client.runs(day=day, **which):
         line = jsonlib.dumps({name: value for name, value in run.items() if name != "state"}, ensure_ascii=False)
         rows, size = rows + 1, size + put(packer.compress(f"{line}\n".encode()))
-        complete &= run.get("late_result") != "pending"
     size += put(packer.flush())
     written = {"bytes": size, "sha256": digest.hexdigest(), "complete": complete}
     return {"day": day, "rows": rows, **written, "file": None}

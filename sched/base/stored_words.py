@@ -1,4 +1,4 @@
-"""The only English that Rota's core reads back. Earlier releases have stored these words, or expect them, so they are a format: do not reword them.
+"""The only English that Rota's core reads back. Earlier releases have stored these words, so they are a format: do not reword them.
 
 All other code decides by kinds and codes, so its reasons and remedies may change freely.
 """

@@ -2,8 +2,7 @@
 
 Rota never imports OpenTelemetry itself. If the program has imported it, Rota stores the trace context of the submitting
 code with the job. Here, a "trace" is that context as one string: the `traceparent` (W3C Trace Context), followed by a
-space and the `tracestate` if there is one. Both share a string because workers of 0.3.0 would refuse an additional
-field in the job's policy.
+space and the `tracestate` if there is one.
 
 Each attempt is a span in that trace, with the attributes of OpenTelemetry's conventions for messaging. Each call of a
 step's function is a span below it.

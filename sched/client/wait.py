@@ -55,7 +55,7 @@ def waiting(
                 raise
             except Unreachable as error:
                 outage = error
-            if ended and ended.get("late_result") != "pending":
+            if ended:
                 return typed(ended, partial(_result, ended), target, handler)
             left = end - time.monotonic()
             if left <= 0:

@@ -89,7 +89,7 @@ def run_fields(run: Row) -> dict[str, Any]:
     """Describes a live, dead or ended run for `job.get` and for a notice. Only the last two have an `outcome`."""
     fields = {"run": str(RunKey(run["job_id"], run["scheduled_for"])), "state": run.get("state", "running")}
     fields["handler"] = run["handler"]
-    if not (at := run.get("died_at") or run.get("ended_at")) or run.get("late_result") == "pending":
+    if not (at := run.get("died_at") or run.get("ended_at")):
         return fields
     outcome, reason = run.get("outcome", "dead"), run["reason"] or (NEVER_CAME if run.get("late_result") else None)
     value = {"reason": mask_text(reason)} if reason else {"result": run.get("result")}

@@ -19,7 +19,6 @@ from rota.sched.broker.messages import Publish
 from rota.sched.client.show import showing
 from rota.sched.gateway import answers
 from rota.sched.model.job import JobRef, NewJob
-from rota.sched.store.common.older_members import refuse_if_older
 from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.sched.store.views import Filter, Row
 lazy from rota.sched.broker.protocol import Publisher
@@ -56,7 +55,6 @@ def with_recipients(store: Store, submit: Submit, jobs: Sequence[tuple[NewJob, R
     """Returns a submit that also stores the recipients of its jobs."""
 
     def steps() -> Steps[list[JobRef | Refused]]:
-        yield from refuse_if_older(store, "notify", (0, 7))
         refs, kept = (yield from submit.steps()), []
         for (job, recipient), ref in zip(jobs, refs, strict=True):
             if recipient and isinstance(ref, JobRef):

@@ -117,7 +117,7 @@ class Handler[**P, R]:
     def options(self) -> dict[str, Any]:
         """The handler's retry policy, timeout, limit, `on_dead` and `on_cancel`, as the JSON that a worker writes to the store.
 
-        The field `on_dead` has the `on_cancel`, too, because a member of 0.6 would drop a new field when it rewrites the row.
+        The field `on_dead` has the `on_cancel`, too.
         """
         own = {"default": self.default_key, "cost": self._cost}
         limit = self.limit and given({"name": self.limit.name, **self.limit.rules(), **own})

@@ -116,7 +116,7 @@ class Begins(NamedTuple):
 
 
 NO_RESULT = "null"
-"""The result that a worker of 0.6 stores if it completes a run before its handler returns. A result of None has no text at all."""
+"""Stands for a result that a worker of 0.6 has never delivered. A result of None has no text at all."""
 
 AFTER_COMMIT = "after_commit"
 """The key that marks an error which a handler has raised after a worker of 0.6 had committed its writes."""

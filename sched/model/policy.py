@@ -34,8 +34,6 @@ convert between the two forms.
 _NOTES = (
     *TIES,
     "meta",
-    "outcomes",
-    "timers",
     "first_submit",
     "unread",
     "child",
@@ -43,6 +41,9 @@ _NOTES = (
     "after_cancel",
     "after_alert",
 )
+_RETIRED = ("outcomes", "timers")
+"""Fields that earlier releases have stored in the policies of runs. `from_json` skips them."""
+_NOT_OPTIONS = frozenset(("trace", *_NOTES, *_RETIRED))
 
 
 class _DefaultCount(int):
@@ -136,9 +137,6 @@ class Policy:
         `poll` has succeeded, the next death in the chain calls `on_dead` again.
     needs: `success` if the job waits until all the jobs that it needs have succeeded, or `end` if any outcome will do.
         Only a job that is still waiting has this (`rota.sched.model.needs`).
-    outcomes: the run has stored an error, a cancellation, a timer, a note or a step's checkpoint (`rota.sched.model.steps`).
-        So a worker reads the run's steps even if the handler calls none.
-    timers: the run has stored a timer or a note that a worker of version 0.6 cannot read, which therefore leaves it to others, too.
     first_submit: with `max_delay`, the time of the first submit that this job has replaced (`rota.sched.store.common.debounce`).
     unread: a signal that the job before was started for, and has ended without taking. This job would do the same, so its
         run dies instead (`rota.sched.store.common.start_signals`).
@@ -160,8 +158,6 @@ class Policy:
     dead: str | None = None
     needs: str | None = None
     dead_handler: str | None = None
-    outcomes: bool | None = None
-    timers: bool | None = None
     first_submit: str | None = None
     unread: str | None = None
     child: bool | None = None
@@ -182,7 +178,7 @@ class Policy:
         value = {} if value is None else value
         if not isinstance(value, dict):
             raise UsageError(f"a job's policy is {quoted(value)}: give an object with {', '.join(OWN)}")
-        own = {name: each for name, each in value.items() if name != "trace" and name not in _NOTES}
+        own = {name: each for name, each in value.items() if name not in _NOT_OPTIONS}
         if unknown := set(own) - set(OWN):
             raise UsageError(f"a job's policy has no field {min(unknown)!r}: use {', '.join(OWN)}")
         return replace(policy(**own), trace=checked(value.get("trace")), **{name: value.get(name) for name in _NOTES})

@@ -3,8 +3,7 @@
 A step is a named, stored result of a part of a handler. A wait is a step that ends with a signal or a timeout. A sleep
 is a wait without signals.
 
-A row whose name begins with a space is not a result or a wait. Users cannot give such a name, so no worker of an
-earlier release reads the row as one. It is one of these:
+A row whose name begins with a space is not a result or a wait. Users cannot give such a name. It is one of these:
 
 - A *call* of a step that has no result (`call_name`). It has the step's checkpoint, and its latest error. Once the
   handler has acted on that error, or on the call's cancellation, the row has ended, and is the outcome of the call.
@@ -59,9 +58,7 @@ class Step(NamedTuple):
         has its data in `result`. A call that has ended without an error was cancelled.
     checkpoint: the checkpoint of a call, or the request of a wait for approvals (`approvals.py`).
     call_id, fingerprints: for `ctx.call`, its id on the edges to its children, and their checksums (`children.py`).
-    tied: one of these children has a `key` or `needs`, so a repeated call may not start afresh. Only 0.6.0 reads it.
     timed_out: the call's timeout has cancelled children. `until` cannot say that, because a redrive restarts it.
-    tasks: only 0.6.0 stores and reads it.
     """
 
     step_name: str
@@ -80,9 +77,7 @@ class Step(NamedTuple):
     checkpoint: str | None = None
     call_id: str | None = None
     fingerprints: str | None = None
-    tied: bool | None = None
     timed_out: bool | None = None
-    tasks: str | None = None
 
     @property
     def name(self) -> str:
@@ -127,11 +122,6 @@ BY_NAME = " by name"
 def leaving_out(name: str, up_to: int, **fields: object) -> Step:
     """The row CHECKPOINTED or BY_NAME. It has no number, so no redrive deletes it."""
     return Step(name, 0, "", None, json.dumps({"up_to": up_to, **fields}), after_turn=0)
-
-
-def marks(*, timers: bool) -> dict[str, bool]:
-    """The fields of a run's policy that keep it from workers which would misread its rows."""
-    return {"outcomes": True, "timers": True} if timers else {"outcomes": True}
 
 
 def timer_name(number: int) -> str:

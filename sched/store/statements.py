@@ -272,9 +272,6 @@ class Statements(Protocol):
         """Copies outcome, reason and result of members to their edges.
 
         Returns how many edges it has closed, and the members that did not succeed although their waiter requires it.
-
-        An edge stays open while the member's handler is still running after its `ctx.transaction()` has committed,
-        because its result is not stored yet.
         """
 
     def reopen(self, waiters: Sequence[str]) -> Steps[set[str]]:
@@ -539,8 +536,8 @@ class Statements(Protocol):
         be retried (`retry_for`).
         """
 
-    def mark_outcomes(self, key: RunKey, *, timers: bool = False) -> Steps[None]:
-        """Sets `Policy.outcomes` in a locked run, and perhaps `Policy.timers`."""
+    def clear_expiry(self, key: RunKey) -> Steps[None]:
+        """Keeps a locked run from expiring, because it has stored calls."""
 
     def first_signals(self, key: RunKey, most: int = 1, *, taken: bool = False) -> Steps[list[tuple[str, str]]]:
         """The names and times of a run's unread signals, oldest first, up to `most` of each name. `taken` includes all others."""

@@ -51,8 +51,7 @@ COLUMNS: dict[RowKind, str] = {
 }
 """The keys of the rows of each kind, in order. `overdue` has the fields of an `Expected`, or is None.
 
-`late_result` is None, unless a worker of 0.6 has completed the run before its handler returned. It is then `pending` while
-that worker can still store the result, and `lost` if the worker is gone.
+`late_result` is `lost` if a worker of 0.6 has completed the run, but never stored its result. Otherwise it is None.
 """
 
 
@@ -145,7 +144,7 @@ class RunRow(TypedDict):
     outcome: NotRequired[Outcome]
     ended_at: NotRequired[str]
     result: NotRequired[Any]
-    late_result: NotRequired[Literal["pending", "lost"] | None]
+    late_result: NotRequired[Literal["lost"] | None]
 
 
 class CauseRow(TypedDict):

@@ -1363,12 +1363,6 @@ MUTATIONS = (
         (CONFORMANCE + "test_a_member_of_which_nothing_is_known_is_no_success",),
     ),
     Mutation(
-        "needs-does-not-wait-for-a-result",
-        0,
-        (Edit(EDGES, "({RESULT_MAY_COME}) is not true", "true"),),
-        (CONFORMANCE + "test_the_job_waits_for_a_result_that_follows_the_commit_unless_its_worker_dies",),
-    ),
-    Mutation(
         "needs-drops-history-before-the-notes",
         0,
         (
@@ -1385,12 +1379,6 @@ MUTATIONS = (
         0,
         (Edit(SQL_EDGES, 'outcome != "succeeded" and not', 'outcome not in {"succeeded", "cancelled"} and not'),),
         (ON_SQLITE + "test_a_member_without_success_cancels_the_chain_even_behind_a_stuck_one[cancelled]",),
-    ),
-    Mutation(
-        "needs-sql-does-not-wait-for-a-result",
-        0,
-        (Edit(SQL_EDGES, '(result == NO_RESULT or goes_on) and worker == "live"', "False"),),
-        (ON_SQLITE + "test_the_job_waits_for_a_result_that_follows_the_commit_unless_its_worker_dies",),
     ),
     Mutation(
         "needs-forgets-added-members",
@@ -1583,14 +1571,6 @@ MUTATIONS = (
         0,
         (Edit("sched/store/sql/begin_and_end.py", "if run.limits}", "if False}"),),
         (f"{CROSSINGS}[500026]",),
-    ),
-    Mutation(
-        "order-sweep-ignores-goes-on",
-        0,
-        (Edit(POSTGRES_LINES, "and h.goes_on and", "and false and"),),
-        (
-            "tests/store/order/test_stuck_keys.py::test_the_next_job_waits_for_a_handler_of_0_6_that_goes_on_until_its_worker_is_lost",
-        ),
     ),
     Mutation(
         "crossing-dead-job-lets-the-next-one-go",

@@ -25,8 +25,6 @@ from rota.sched.store.common.submit import all_or_none, submit_jobs
 from rota.sched.store.transaction import transaction
 from rota.sched.timing.schedule import Once, after, every
 
-from tests.store.stores import amend
-
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -336,27 +334,11 @@ def test_the_last_step_reads_a_death_even_if_a_redrive_follows_its_start(batches
     assert [(each.state, each.reason) for each in batches.client.members(last)] == [("dead", "it failed")]
 
 
-def test_the_job_waits_for_a_handler_of_0_6_that_goes_on_after_its_commit(batches: Batches) -> None:
+def test_a_member_whose_result_0_6_has_lost_counts_as_a_success(batches: Batches) -> None:
     last = batches.submit("a", "b")
     batches.start()
-    batches.end("a b")
-    amend(batches.house, batches.running["b"], "goes_on = true")
-    assert batches.start() == []
-    batches.house.lose(batches.scheduler, batches.worker)
-    batches.worker = batches.house.join("worker")
-    assert batches.start() == ["last"]
-    assert [(each.state, each.reason) for each in batches.client.members(last)] == [("succeeded", None)] * 2
-
-
-def test_the_job_waits_for_a_result_that_follows_the_commit_unless_its_worker_dies(batches: Batches) -> None:
-    last = batches.submit("a", "b")
-    batches.start()
-    batches.end("a b", result=NO_RESULT)
-    assert batches.start() == []
-    amend(batches.house, batches.running["a"], "result = '7'")
-    assert batches.start() == []
-    batches.house.lose(batches.scheduler, batches.worker)
-    batches.worker = batches.house.join("worker")
+    batches.end("a", result="7")
+    batches.end("b", result=NO_RESULT)
     assert batches.start() == ["last"]
     a, b = batches.client.members(last)
     assert a.result == 7
@@ -513,13 +495,12 @@ def test_the_step_for_large_batches_decides_as_a_look_does(batches: Batches, las
         return done.noted, list(done.released), list(done.cancelled)
 
     batches.end("a", "dead")
-    batches.end("b", result=NO_RESULT)
     batches.end("c", result="7")
     assert advance() == (1, [], [])
     batches.client.redrive(batches.id_of("a"))
     batches.start()
     batches.end("a")
-    amend(batches.house, batches.running["b"], "result = '8'")
+    batches.end("b", result="8")
     assert advance() == (2, [], [])
     batches.end("d", last_end)
     assert advance() == ((1, [last], []) if last_end == "succeeded" else (1, [], [last]))

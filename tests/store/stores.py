@@ -30,15 +30,6 @@ def drive(connection, steps):
     return run_now(driving(PlainRows(connection), steps))
 
 
-def amend(house, run, changes):
-    """Changes the row of an ended run, as a worker of 0.6 does whose handler goes on after its commit."""
-    table = "rota.history" if house.store.dialect == "postgresql" else "rota_run"
-    with house.store.engine("test", 1).connect() as connection:
-        connection.execute(sa.text(f"update {table} set {changes} where fence = :fence"), {"fence": run.fence})
-        connection.commit()
-        connection.invalidate()
-
-
 class Place:
     """An empty store with a table `charge` of the user beside it."""
 

@@ -74,8 +74,7 @@ def decide_call(store: Store, key: RunKey, fence: int, calls: Calls) -> Steps[Ca
     if stored is None:
         if (yield from store.is_stopped(key)):  # the store ends the run as soon as it sleeps
             return Called(row)
-        tied = any(job.key is not None or job.needs for job in calls.jobs)
-        row = row._replace(call_id=(yield from _start(store, key, calls.jobs)), tied=tied)
+        row = row._replace(call_id=(yield from _start(store, key, calls.jobs)))
     row, call_id, late = row._replace(signals=[]), str(row.call_id), wait.over or str(row.until) <= now
     found = None
     if late or not ((stored is None and calls.jobs) or (yield from store.still_open([call_id]))):
@@ -128,7 +127,7 @@ def _start(store: Store, parent: RunKey, jobs: Sequence[NewJob]) -> Steps[str]:
         for n, ref in enumerate(refs)
     )
     yield from store.add_edges(list(edges))
-    yield from store.mark_outcomes(parent)
+    yield from store.clear_expiry(parent)  # or else the parent could leave its children behind
     yield from _pause_with(store, parent, [ref.id for ref in refs if not ref.duplicate])
     if not all(job.plain for job in jobs):
         new = [each for job in jobs for each in job.family]

@@ -136,8 +136,8 @@ def after_redrive(store: Any, keys: Mapping[str, str]) -> Steps[None]:
 def sweep_lines(store: Store) -> Steps[None]:
     """Deletes empty lines, and restarts lines that are stuck because their note is missing.
 
-    A note is missing if a worker dies after a `ctx.transaction()` has committed, but before its handler returns, or if
-    an older release ends a job. The sweep also removes a dead job whose cancel or replacement committed after its death.
+    A note is missing if someone has deleted a job by hand, or in a store of an earlier release. The sweep also removes a dead
+    job whose cancel or replacement committed after its death.
     """
     keys = yield from store.lines_after(store.swept_line, SWEPT)
     store.swept_line = keys[-1] if len(keys) == SWEPT else ""

@@ -105,7 +105,7 @@ def keep_calls(  # noqa: PLR0913 - one request
     if cancelled:
         yield from store.forget_steps(key, cancelled, give_back=True)
     if ends or any(row.checkpoint or row.is_note or row.is_timer for row in rows):
-        yield from store.mark_outcomes(key, timers=any(row.is_timer for row in kept))
+        yield from store.clear_expiry(key)
     return now, kept
 
 

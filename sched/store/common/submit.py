@@ -8,7 +8,6 @@ from typing import Any
 from rota.sched.base.errors import Refused
 from rota.sched.base.sizes import LARGE, divided, weight
 from rota.sched.store.common.calls_by_name import unchecked, with_seals
-from rota.sched.store.common.older_members import FEATURES, refuse_new_features
 from rota.sched.store.common.order import reserve_places
 from rota.sched.store.transaction import Query, Steps, Transaction
 lazy from rota.sched.model.job import JobRef, NewJob
@@ -50,7 +49,7 @@ def _submit(
     if any(job.needs or job.joins for job in jobs):
         submits = [with_members(store, ordered, **how)]  # it makes its own batches
         everyone: Sequence[NewJob] = [each for job in jobs for each in job.family]
-    elif len(jobs) < 2 and not any(job.order_key or any(each.used_by(job) for each in FEATURES) for job in jobs):
+    elif len(jobs) < 2 and not any(job.order_key for job in jobs):
         return store.submit(jobs, **how)
     else:
         submits, everyone = [store.submit(batch, **how) for batch in in_batches(ordered) or [jobs]], jobs
@@ -59,7 +58,6 @@ def _submit(
     lines = store if any(job.order_key for job in everyone) else None
 
     def steps() -> Steps[list[JobRef | Refused]]:
-        yield from refuse_new_features(store, everyone)
         places = (yield from reserve_places(lines, jobs)) if lines else []
         if len(keyed) > 1 and not at_once:
             yield from store.reserve_keys(keyed)
@@ -87,7 +85,6 @@ def _with_signals(store: Store, jobs: Sequence[NewJob], **how: bool) -> Transact
     one: Any = partial(submit_one, store, **how)
 
     def steps() -> Steps[list[JobRef | Refused]]:
-        yield from refuse_new_features(store, everyone)
         if lines := {job.order_key: 0 for job in everyone if job.order_key}:
             yield from store.lock_lines(lines)
         yield from store.reserve_keys([job for job in everyone if job.key is not None])

@@ -361,11 +361,9 @@ def test_every_interruption_leaves_its_reason(house: House) -> None:
     assert [each["type"] for each in dead["errors"]] == ["AnswerLost", "WorkerLost", "MessageLost", "WorkerLost"]
 
 
-def test_a_result_that_a_worker_of_0_6_still_owes_is_pending_until_that_worker_is_gone(house: House) -> None:
-    scheduler, worker, _, begun = house.started()
+def test_a_result_that_a_worker_of_0_6_has_not_delivered_is_lost(house: House) -> None:
+    *_, begun = house.started()
     house.run(house.store.settle([End(begun.key, begun.fence, "succeeded", result=NO_RESULT)]))
-    assert house.shown(begun.key.job_id).history[0]["late_result"] == "pending"
-    house.lose(scheduler, worker)
     assert house.shown(begun.key.job_id).history[0]["late_result"] == "lost"
 
 

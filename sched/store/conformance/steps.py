@@ -302,7 +302,6 @@ def test_a_call_keeps_its_checkpoint_and_its_latest_error_until_it_ends(house: H
     assert flow.keep(ends=[_call("pay", error="late")]) == flow.steps() == [ended]
     shown, _ = house.run(_common.shown(flow.store, flow.id, [flow.run.key.scheduled_for]))
     assert [(row["step_name"], row["error"]) for row in shown] == [("pay", ended.error)]
-    assert house.shown(flow.id).runs[0]["policy"] == {"outcomes": True}
 
 
 def test_a_run_sleeps_through_the_backoff_of_a_call(house: House) -> None:

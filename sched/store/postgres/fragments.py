@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Sequence
 from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
 from rota.sched.model import waits
-from rota.sched.model.attempts import AFTER_COMMIT, KEPT, LOG, NO_RESULT, Death
+from rota.sched.model.attempts import AFTER_COMMIT, KEPT, LOG, Death
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.policy import TIES
 from rota.sched.model.states import SLEEPING, STATES, State, is_idle, is_pending, states_that
@@ -335,11 +335,6 @@ CANCEL_NOTE = "!cancel "
 
 NEEDS_NOTE = "!needs "
 """The prefix of a notification that jobs have begun to wait for other jobs (`needs`). The waiting jobs' ids follow."""
-
-UNFINISHED = f"(h.result = '{NO_RESULT}' or h.goes_on)"
-"""SQL that is true if a worker of 0.6 has committed row `h` of history before its handler had ended. This release never does."""
-RESULT_MAY_COME = "(select m.state from rota.member m where m.id = owner) = 'live'"
-"""SQL that is true if the worker that wrote a row of history is live, and so can still add the handler's result."""
 
 MAX_PAUSE = 5.0
 """The longest time between two queries of a scheduler for due jobs, in seconds."""

@@ -16,7 +16,7 @@ from rota.sched.model.planning import takes_turns
 from rota.sched.model.run import Run, claimed
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.limits import limits_of
-from rota.sched.store.sql.steps import mark_outcomes
+from rota.sched.store.sql.steps import clear_expiry
 from rota.sched.store.transaction import Query, Steps, first_value
 lazy from rota.sched.store.sql.base import Base
 lazy from rota.sched.timing.schedule import Schedule
@@ -61,7 +61,7 @@ def add_fills(store: Base, job_id: str, schedule: Schedule, fills: Sequence[Fill
         yield Query(sa.delete(t.step).where(s.job_id == job_id, s.scheduled_for.in_(begun), *waits))
         with_calls = (s.job_id == job_id, s.scheduled_for.in_(begun), s.step_name.like(" %"))
         for (at,) in (yield Query(sa.select(s.scheduled_for).where(*with_calls).distinct())):
-            yield from mark_outcomes(RunKey(job_id, at))
+            yield from clear_expiry(RunKey(job_id, at))
     for old in replaced.values():
         yield from _move_series(store, schedule, old)
 

@@ -10,7 +10,6 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import seconds_between, shifted
-from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.needs import ADDED, UNKNOWN, Branch, Edge, Failure, OpenEdge
 from rota.sched.model.states import STATES, is_admitted
 from rota.sched.model.waits import waiting_due
@@ -164,17 +163,14 @@ def lock_waiters(store: Base, ids: Sequence[str]) -> Steps[dict[str, bool]]:
 
 
 def note_ends(edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
-    worker = sa.select(t.member.c.state).where(t.member.c.id == _r.owner).scalar_subquery()
-    ends = sa.select(_r.job_id, _r.state, _r.reason, _r.result, _r.goes_on, worker).where(_r.job_id.in_(KEYS))
+    ends = sa.select(_r.job_id, _r.state, _r.reason, _r.result).where(_r.job_id.in_(KEYS))
     found = {job_id: end for job_id, *end in (yield from in_portions(ends, {edge.member for edge in edges}))}
     notes, failures = [], []
     for edge in sorted(edges, key=itemgetter(0, 1, 2)):
         # A member that was dead a moment ago has no run if a redrive and a pause have made it a job again.
-        missing = ["scheduled" if edge.state else UNKNOWN, None, None, False, None]
-        outcome, reason, result, goes_on, worker = found.get(edge.member, missing)
+        missing = ["scheduled" if edge.state else UNKNOWN, None, None]
+        outcome, reason, result = found.get(edge.member, missing)
         if edge._replace(state=outcome if outcome in _NOT_ENDED else None).ended:
-            if (result == NO_RESULT or goes_on) and worker == "live":
-                continue
             notes.append({**_key(edge), "outcome": outcome, "reason": reason, "result": result})
             if outcome != "succeeded" and not edge.regardless:
                 failures.append(Failure(edge.waiter, edge.member, outcome, reason))

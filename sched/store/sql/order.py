@@ -40,7 +40,7 @@ def _first_jobs() -> sa.Select[Any]:
     state = sa.case(
         (sa.or_(t.job_waits_for("turn"), t.run_waits_for("turn")), "behind"),
         (_r.state == "dead", "dead"),
-        (sa.or_(_j.id.is_not(None), _r.state.is_not(None) & _r.ended_at.is_(None), t.GOES_ON), "busy"),
+        (sa.or_(_j.id.is_not(None), _r.state.is_not(None) & _r.ended_at.is_(None)), "busy"),
         else_="ended",
     )
     rows = first.outerjoin(t.order_place, _p.job_id == first.c.id).outerjoin(t.job, _j.id == first.c.id)

@@ -374,9 +374,7 @@ def _ended(c: Any) -> sa.ColumnElement[bool]:
 
 def _late_result(c: Any) -> sa.Label[Any]:
     """The column `late_result` of ended runs with the columns `c`."""
-    worker = sa.select(t.member.c.state).where(t.member.c.id == c.owner).scalar_subquery()
-    due = c.result == NO_RESULT
-    return sa.case(((due | c.goes_on) & (worker == "live"), "pending"), (due, "lost")).label("late_result")
+    return sa.case((c.result == NO_RESULT, "lost")).label("late_result")
 
 
 def _shown(

@@ -20,7 +20,6 @@ from rota.sched.model.steps import (
     Step,
     Verdict,
     deal,
-    marks,
 )
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, MOST_KEYS, in_portions
@@ -148,10 +147,8 @@ def wake_callers(store: Base, ids: Sequence[str]) -> Steps[None]:
         )
 
 
-def mark_outcomes(key: RunKey, *, timers: bool = False) -> Steps[None]:
-    ((policy,),) = yield Query(sa.select(t.run.c.policy).where(t.of_run(t.run, key)))
-    marked = t.json_text(json.loads(policy or "{}") | marks(timers=timers))
-    yield Query(sa.update(t.run).where(t.of_run(t.run, key)).values(policy=marked, expires_at=None))
+def clear_expiry(key: RunKey) -> Steps[None]:
+    yield Query(sa.update(t.run).where(t.of_run(t.run, key)).values(expires_at=None))
 
 
 def first_signals(key: RunKey, most: int = 1, *, taken: bool = False) -> Steps[list[tuple[str, str]]]:

@@ -305,8 +305,6 @@ HAS_TURN = sa.or_(
 MAY_OVERTAKE = run.c.limits.is_not(None) | run.c.order_key.is_not(None)
 """Whether a run can begin ahead of its message (`Store.earlier_runs`)."""
 LIVE_OR_DEAD = sa.or_(run.c.ended_at.is_(None), run.c.state == "dead")
-GOES_ON = (run.c.goes_on == sa.true()) & sa.exists().where(member.c.id == run.c.owner, member.c.state == "live")
-"""Whether a worker of 0.6 has completed a run whose handler is still running. This release never does."""
 
 
 def of_run(table: sa.Table, key: RunKey) -> sa.ColumnElement[bool]:

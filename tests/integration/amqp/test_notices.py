@@ -159,8 +159,7 @@ async def test_notify_is_refused_where_it_cannot_work(rota, users, house, store_
             )
         for queue in (None, "rota.q.mail", "other.results"):
             shop.publish(submit(notify=True), message_id="m", reply_to=queue)
-        house.run(house.store.join(NewMember("worker", "host", 1, "0.6.0")))
-        assert "notify needs Rota 0.7" in (await ask(shop, "job.submit", submit(notify=True)))["error"]["message"]
+        assert not (await ask(shop, "job.get", {"id": "none"}))["ok"]  # the commands before it have been handled
     assert (house.stored(), recipients(store_url)) == (0, 0)
 
 

@@ -186,10 +186,3 @@ def test_an_overdue_day_is_reported_with_the_session_that_blocks_it(rota, house)
     check = doctor(rota)["history late"]
     assert "should have been dropped at 2020-01-03T00:00:00.000000Z: session 4711 (pg_dump)" in check["text"]
     assert check["figures"] == [late]
-
-
-def test_a_past_day_is_not_complete_while_the_handler_of_one_of_its_runs_works_on(rota, day, house):
-    house.sql(f"delete from {TABLE} where result > '1'")
-    house.sql(f"update {TABLE} set goes_on = true, owner = %s where result = '1'", house.join("worker"))
-    done = rota("export", "--day", day, "--json")
-    assert (json.loads(done.stdout)["complete"], "runs that end later are missing" in done.stderr) == (False, True)

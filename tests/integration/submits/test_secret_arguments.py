@@ -16,8 +16,7 @@ import psycopg
 import pytest
 from psycopg import sql
 from pydantic import SecretBytes, SecretStr
-from rota import BrokerClient, Call, Client, Refused, RunFailed, UsageError, after
-from rota.sched.store.values import NewMember
+from rota import BrokerClient, Call, Client, RunFailed, UsageError, after
 
 from tests.conftest import BOUND
 from tests.integration.conftest import fleet_on
@@ -146,12 +145,3 @@ def test_a_job_waits_for_a_worker_with_its_key_and_a_file_is_stored_once(fleet, 
         fleet.start("worker")
         fleet.members[1].terminate()
         assert client.wait(job, BOUND) == checksum(TEXT)
-
-
-def test_a_secret_by_name_waits_for_the_upgrade_because_an_older_worker_could_take_its_seal(store_url, monkeypatch):
-    monkeypatch.setenv("ROTA_SECRET_KEYS", KEY)
-    with Client.open(store_url) as client:
-        client.run(client.store.join(NewMember("worker", "old-host", 1, "0.6.0")))
-        assert not client.submit(use.call(SECRET)).duplicate
-        with pytest.raises(Refused, match=r"needs Rota 0\.7"):
-            client.submit(Call("use", {"phrase": SECRET}, "vault"))

@@ -1,14 +1,14 @@
 """A cancel, a key, a pause and a limit hold on every way to a start (docs/reference/rules.md has the table)."""
 
 from contextlib import closing
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
 import psycopg
 import pytest
 from rota import Client, Limit, Submission, UsageError
 from rota.sched.base.ids import RunKey
 from rota.sched.client.redrive import redriving
-from rota.sched.model.attempts import NO_RESULT, End
+from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.job import Call
 from rota.sched.model.limits import PauseLimit, SetLimit
@@ -18,10 +18,9 @@ from rota.sched.store.common.limits import shared_queues
 from rota.sched.store.common.limits.admission import keeps_others_out
 from rota.sched.store.common.submit import submit_jobs
 from rota.sched.store.conformance.limits import _Gate
-from rota.sched.store.postgres.reading import lists
 from rota.sched.timing.schedule import after, every
 
-from tests.store.stores import amend, drive, on_every_store
+from tests.store.stores import drive, on_every_store
 
 SEND = Call("send", {}, "mail")
 
@@ -161,21 +160,6 @@ def test_an_update_keeps_the_other_arguments_or_says_which_it_drops(way):
         way.client.update(job, args={}, arg={"days": 1})
     with pytest.warns(UserWarning, match="has dropped the stored customer"):
         assert way.client.update(job, args={"days": 1}).dropped == ("customer",)
-
-
-@on_every_store
-def test_the_list_of_today_has_a_run_once_although_its_result_comes_meanwhile(way, monkeypatch):
-    monkeypatch.setattr(lists, "DAY_PAGE", 20)
-    monkeypatch.setattr(lists, "BLOCKS", 1)
-    way.client.submit_many([SEND] * 90)
-    runs = way.begin()
-    way.house.run(way.house.store.settle([End(run.key, run.fence, "succeeded", result=NO_RESULT) for run in runs]))
-    seen, by_id = [], {run.key.job_id: run for run in runs}
-    today = datetime.fromisoformat(way.client.status().now).astimezone(UTC).date()
-    for row in way.client.runs(day=today):
-        seen.append(row["job_id"])
-        amend(way.house, by_id[row["job_id"]], f"result = '{10**300}'")
-    assert sorted(seen) == sorted(by_id)
 
 
 def report(gate, member, figures):

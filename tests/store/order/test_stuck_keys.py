@@ -7,7 +7,6 @@ import pytest
 from rota import after, at
 from rota.sched.model import order
 from rota.sched.model.limits import SetLimit
-from rota.sched.store.postgres.fragments import PAST
 from rota.sched.store.status import summary
 
 from tests.store.order import test_order
@@ -26,29 +25,6 @@ def call_off(line, way, **options):
 
 def stuck(line):
     return {each["order_key"]: each["why"] for each in line.client.status().stuck_keys}
-
-
-def commit_as_0_6(line, n):
-    """Completes a run as a worker of 0.6 does whose handler goes on."""
-    own = f"job_id = '{line.jobs[n]}'"
-    if line.place.store.dialect == "postgresql":
-        line.place.sql(f"""with gone as (delete from rota.run where {own} returning *)
-            insert into rota.history ({PAST}, ended_at, outcome, goes_on) select {PAST}, now(), 'succeeded', true from gone""")
-    else:
-        line.place.sql(f"update rota_run set state = 'succeeded', ended_at = begun_at, goes_on = true where {own}")
-
-
-@on_every_store
-def test_the_next_job_waits_for_a_handler_of_0_6_that_goes_on_until_its_worker_is_lost(line):
-    line.submit(1, 2)
-    assert line.begin() == [1]
-    commit_as_0_6(line, 1)
-    line.house.recover(line.scheduler)
-    assert line.begin() == []
-    line.house.lose(line.scheduler, line.worker)
-    line.worker = line.house.join("worker")
-    line.house.recover(line.scheduler)
-    assert line.begin() == [2]
 
 
 @on_every_store

@@ -8,20 +8,19 @@ from datetime import UTC, datetime, timedelta
 
 import psycopg
 import pytest
-from rota import Client, every
-from rota.sched.model.attempts import NO_RESULT, End
+from rota import every
+from rota.sched.model.attempts import End
 from rota.sched.model.job import KEY_RECHECK_SECONDS, KEY_SECONDS
 from rota.sched.store import open_store
 from rota.sched.store.conformance import House
 from rota.sched.store.postgres.create_history_days import make_days, make_history
-from rota.sched.store.postgres.reading import lists
 from rota.sched.store.postgres.upkeep import drop_old_history
 from rota.sched.store.transaction import transaction
 
 from tests.clock import clock_of
 from tests.field.conftest import make_role  # noqa: F401 - a fixture
 from tests.store.conftest import PostgresTestbed
-from tests.store.stores import amend, on_every_store
+from tests.store.stores import on_every_store
 from tests.waiting import until
 
 pytestmark = pytest.mark.tier("core")
@@ -254,23 +253,6 @@ def test_retention_catches_up_after_two_weeks_without_a_scheduler(clock):
         ]
         assert days[0] == "20310513"
         assert days[-1] == "20310528"
-
-
-def test_the_list_of_yesterday_has_a_run_once_although_its_result_comes_meanwhile(clock, monkeypatch):
-    monkeypatch.setattr(lists, "DAY_PAGE", 20)
-    monkeypatch.setattr(lists, "BLOCKS", 1)
-    with closing(PostgresTestbed(clock.url)) as bed, closing(House(bed)) as house, Client.open(clock.url) as client:
-        house.run(make_history())
-        house.submit(*(house.job() for _ in range(90)))
-        runs = {run.key.job_id: run for run in house.begin(house.join("worker"), *house.claim(house.join()))}
-        house.run(house.store.settle([End(run.key, run.fence, "succeeded", result=NO_RESULT) for run in runs.values()]))
-        clock.step(timedelta(days=1))
-        seen = []
-        for row in client.runs(day=THEN.date()):
-            seen.append((run := runs[row["job_id"]]).key.job_id)
-            amend(house, run, f"""result = '"{"x" * 300}"'""")
-        assert sorted(seen) == sorted(runs)
-        assert {row["result"] for row in client.runs(day=THEN.date())} == {"x" * 300}
 
 
 def test_the_shortest_history_keep_applies_whichever_scheduler_comes_first(house):

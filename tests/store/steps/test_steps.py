@@ -549,7 +549,7 @@ def test_a_stored_error_survives_a_sleep_and_marks_the_run_for_newer_workers(sho
         return ctx.step("wallet", shop.charge, ctx, 2)
 
     job = shop.submit(pays, timeout=30)
-    assert (shop.run(), shop.client.get(job).runs[0]["policy"]) == (["sleep"], {"timeout": 30, "outcomes": True})
+    assert (shop.run(), shop.client.get(job).runs[0]["policy"]) == (["sleep"], {"timeout": 30})
     assert (shop.run(61), shop.run(61), shop.calls, shop.place.charges()) == (["sleep"], ["succeeded"], [1, 1, 2], [2])
     assert [each["error"] for each in shop.client.get(job).steps] == ["KeyError: 'Łódź'", None] * 2 + [None]
 
@@ -722,18 +722,18 @@ def test_a_job_that_has_handed_over_takes_no_signal_and_its_successor_knows_the_
 
 
 @on_every_store
-def test_a_backfilled_run_with_a_stored_error_is_marked_for_newer_workers(shop):
+def test_a_backfilled_run_with_a_stored_error_does_not_expire(shop):
     def pays(ctx: Context):
         with suppress(ValueError):
             ctx.step("pay", int, "x")
         waits(ctx)
 
-    job = shop.submit(pays, every("30d"))
+    job = shop.submit(pays, every("30d"), expires="20d")
     assert shop.run(30 * DAY) == ["sleep"]
     tick = shop.client.get(job).runs[0]["scheduled_for"]
     shop.client.cancel(f"{job.id}@{tick}")
     shop.client.backfill(job, tick, tick, still_wanted=True)
-    assert shop.client.get(job).runs[0]["policy"] == {"outcomes": True}
+    assert shop.client.get(job).runs[0]["expires_at"] is None
 
 
 @on_every_store

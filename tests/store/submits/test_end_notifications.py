@@ -8,11 +8,10 @@ import psycopg
 import pytest
 from rota import AsyncClient, Client, RunFailed
 from rota.sched.client import wait
-from rota.sched.model.attempts import NO_RESULT, End
+from rota.sched.model.attempts import End
 from rota.sched.store.postgres.connections import watch_ends
 
 from tests import trust
-from tests.store.stores import amend
 from tests.waiting import BOUND, until, until_async
 
 WATCHERS = """
@@ -50,12 +49,11 @@ def test_a_caller_hears_of_a_failure(house, waits, how):
     until(lambda: not house.sql(WATCHERS))
 
 
-def test_two_callers_hear_of_a_result_that_a_worker_of_0_6_adds_after_its_commit(house, waits):
+def test_two_callers_hear_of_a_result(house, waits):
     *_, run = house.started()
-    end(house, run, result=NO_RESULT)
     waiting = [waits(run.key.job_id) for _ in range(2)]
     until(lambda: house.sql(WATCHERS))
-    amend(house, run, "result = '7'")
+    end(house, run, result="7")
     assert [each.result(BOUND) for each in waiting] == [7, 7]
 
 

@@ -154,3 +154,14 @@ def test_a_run_with_an_unknown_field_in_its_policy_is_left_to_a_newer_worker(pol
         assert "a newer Rota" in str(sandbox.client.explain(job.id))
         sandbox.advance("1h")
         assert (calls, sandbox.client.get(job.id).state) == ([], "dead")
+
+
+def test_a_run_whose_policy_has_the_marks_of_0_7_starts():
+    app = App("bank")
+    charge = app.handler(name="charge")(lambda: 7)
+    with Sandbox(app) as sandbox:
+        job = charge.call().submit()
+        with sandbox.transaction() as connection:
+            connection.exec_driver_sql("update rota_job set policy = ?", ('{"outcomes": true, "timers": true}',))
+        sandbox.advance("1s")
+        assert sandbox.client.wait(job, 0) == 7

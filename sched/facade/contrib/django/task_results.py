@@ -120,8 +120,6 @@ def result_of(task: Any, row: Row, backend: str) -> Any:
 
 
 def _status(row: Row) -> Any:
-    if row.get("late_result") == "pending":  # a worker of 0.6 has yet to store the result
-        return _STATUS.RUNNING
     if row.get("outcome") == "succeeded":
         return _STATUS.FAILED if row["reason"] or row.get("late_result") else _STATUS.SUCCESSFUL
     if "outcome" in row or "died_at" in row:

@@ -44,7 +44,6 @@ from rota.sched.model.policy import Policy
 from rota.sched.model.request import args_text
 from rota.sched.model.waits import due_waits_for
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
-from rota.sched.store.common.older_members import refuse_new_features
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
 from rota.sched.timing.edit import Amended, Place, Switch, amend
 from rota.sched.timing.plan import Advance
@@ -229,7 +228,6 @@ class LockedJob:
         if new.when != old.when or change.run_now:
             self._refuse_if_waiting()
         yield from self._check_update(new, change)
-        yield from refuse_new_features(self.store, [new])
         if new == old and not change.run_now:
             return self._unchanged(version, changed=False)
         if change.version is not None and change.version != version:

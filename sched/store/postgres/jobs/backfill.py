@@ -19,7 +19,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.jobs.claim import expires
-from rota.sched.store.postgres.jobs.steps import mark_outcomes
+from rota.sched.store.postgres.jobs.steps import clear_expiry
 from rota.sched.store.transaction import Query, Steps, first_value
 lazy from rota.sched.timing.schedule import Schedule
 
@@ -86,4 +86,4 @@ def add_fills(job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[N
     arrays = {name: [getattr(fill, name) for fill in fills] for name in Fill._fields}
     yield Query(ADD, {"id": job_id, **arrays})
     for (at,) in (yield Query(WITH_CALLS, {"id": job_id, **arrays})):
-        yield from mark_outcomes(RunKey(job_id, at))
+        yield from clear_expiry(RunKey(job_id, at))

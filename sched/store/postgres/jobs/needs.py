@@ -14,11 +14,9 @@ from rota.sched.store.postgres.fragments import (
     JOB_TO_HISTORY,
     JOBS,
     NEEDS_NOTE,
-    RESULT_MAY_COME,
     SAME_JOB,
     SHOWN_STATE,
     TURNS,
-    UNFINISHED,
     array,
     naming_at_commit,
     quoted,
@@ -130,7 +128,6 @@ select x.id::text,
 from {_IDS} left join lateral (select job_id, scheduled_for from rota.step where call_id = x.id limit 1) s on true
 """
 
-_COMPLETE = f"case when {UNFINISHED} then ({RESULT_MAY_COME}) is not true else true end"
 _NOTE_X = """noted as (
   update rota.need e set outcome = x.outcome, reason = x.reason, result = x.result, result_order = x.result_order from x
   where e.ctid = x.at and e.outcome is null and x.outcome is not null and (e.regardless or x.outcome <> 'dead')
@@ -147,8 +144,7 @@ with x as materialized (
     coalesce(h.outcome, case coalesce({_STATE}, '') when '' then '{UNKNOWN}' when 'dead' then 'dead' end) as outcome,
     case when h.outcome is null then {_DEATH} else h.reason end as reason
   from unnest(%s::uuid[], %s::int[], %s::uuid[]) e(waiter, place, member)
-  left join lateral (select outcome, reason, result, result_order, ended_at, owner, goes_on {_PAST}) h on true
-  where {_COMPLETE}
+  left join lateral (select outcome, reason, result, result_order {_PAST}) h on true
 ),
 {_NOTE_X}"""
 
@@ -159,9 +155,8 @@ with x as materialized (
   select e.at, h.outcome, h.reason, h.result, h.result_order from (
     select ctid as at, member from rota.need where waiter = %s and outcome is null order by place, member limit %s) e
   cross join lateral (
-    select outcome, reason, result, result_order, ended_at, owner, goes_on from rota.history h where h.job_id = e.member and h.ended_at <= now()
+    select outcome, reason, result, result_order from rota.history h where h.job_id = e.member and h.ended_at <= now()
     order by h.ended_at desc limit 1) h
-  where {_COMPLETE}
 ),
 {_NOTE_X}"""
 

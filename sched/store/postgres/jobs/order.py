@@ -11,7 +11,6 @@ from rota.sched.model.states import SLEEPING
 from rota.sched.store.postgres.fragments import (
     BEHIND,
     JOBS,
-    RESULT_MAY_COME,
     RUNS,
     SAME_JOB,
     SAME_RUN,
@@ -114,8 +113,7 @@ FIRST_JOBS = f"""
 select l.order_key, l.last, p.job_id::text, case when p.job_id is null then 'ended' else coalesce(
     (select case when {job_waits_for("turn", "j")} then 'behind' else 'busy' end from rota.job j where j.id = p.job_id),
     (select case when {run_waits_for("turn", "r")} then 'behind' else 'busy' end from rota.run r where r.job_id = p.job_id limit 1),
-    (select 'dead' from rota.dead d where d.job_id = p.job_id limit 1),
-    (select 'busy' from rota.history h where h.job_id = p.job_id and h.goes_on and {RESULT_MAY_COME} limit 1), 'ended') end,
+    (select 'dead' from rota.dead d where d.job_id = p.job_id limit 1), 'ended') end,
   case when p.died then not rota.is_called_off(p.job_id) else false end
 from unnest(%s::text[]) x(order_key) cross join lateral (select * from rota.order_line l where l.order_key = x.order_key offset 0) l
 left join lateral ({_FIRST}) p on true

@@ -11,7 +11,7 @@ from psycopg.types.json import Jsonb
 from rota.sched.base.ids import RunKey
 from rota.sched.model.children import ChildCall
 from rota.sched.model.limits import JOB
-from rota.sched.model.steps import EARLIER, KEPT_KEYS, SHOWN, SHOWN_BYTES, NewSignal, Step, Verdict, marks
+from rota.sched.model.steps import EARLIER, KEPT_KEYS, SHOWN, SHOWN_BYTES, NewSignal, Step, Verdict
 from rota.sched.store.postgres.fragments import (
     ASLEEP,
     DURABLE,
@@ -122,10 +122,7 @@ values (%(id)s, %(tick)s, {", ".join(f"%({name})s" for name in Step._fields)})
 on conflict (job_id, scheduled_for, step_name) do update
 set {", ".join(f"{name} = excluded.{name}" for name in Step._fields[1:])}
 """
-# A run that has called children no longer expires, because it would leave them behind.
-MARK_OUTCOMES = (
-    f"""update rota.run set expires_at = null, policy = coalesce(policy, '{{}}') || %(marks)s where {_OF_RUN}"""
-)
+CLEAR_EXPIRY = f"update rota.run set expires_at = null where {_OF_RUN}"
 _UNREAD = _OPEN_SIGNAL.format("%(id)s", "%(tick)s")
 _SENT_TO = "g.job_id = %(id)s and coalesce(g.scheduled_for = %(tick)s, true)"
 FIRST_SIGNALS = f"""
@@ -254,8 +251,8 @@ def wake_callers(ids: Sequence[str]) -> Steps[None]:
     yield Query(WAKE_CALLERS, [text_array(ids)])
 
 
-def mark_outcomes(key: RunKey, *, timers: bool = False) -> Steps[None]:
-    yield Query(MARK_OUTCOMES, {**_run(key), "marks": Jsonb(marks(timers=timers))})
+def clear_expiry(key: RunKey) -> Steps[None]:
+    yield Query(CLEAR_EXPIRY, _run(key))
 
 
 def first_signals(key: RunKey, most: int = 1, *, taken: bool = False) -> Steps[list[tuple[str, str]]]:

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from datetime import date
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
@@ -30,7 +30,6 @@ from rota.sched.store.postgres.fragments import (
     JOB_TO_RUN,
     LAST_ACTIVE,
     NOT_HELD,
-    RESULT_MAY_COME,
     SHOWN_STATE,
     array,
     brief,
@@ -152,8 +151,7 @@ _EXPRESSIONS = {
     "checkpoint_order": """case when checkpoint is not null then
         (select c.key_order from rota.run_checkpoint c where c.job_id = x.job_id and c.scheduled_for = x.scheduled_for) end""",
     "woken": f"({SHOWN_STATE}) = 'sleeping' and retry_at <= clock_timestamp()",
-    "late_result": f"""case when (result = '{NO_RESULT}' or goes_on) and {RESULT_MAY_COME} then 'pending'
-        when result = '{NO_RESULT}' then 'lost' end""",
+    "late_result": f"case when result = '{NO_RESULT}' then 'lost' end",
     "redrives": "case jsonb_typeof(lineage) when 'array' then jsonb_array_length(lineage) else 0 end",
 }
 """SQL expressions for columns that need one. Columns whose names end with `_at` are times and are formatted, too."""
@@ -255,11 +253,8 @@ NOW = f"""
 select {tick("clock_timestamp()")}, (select (told->>'keep_s')::float8 from rota.duty where name = 'retention'), (select name from rota.broker_in_use),
   current_setting('transaction_read_only')::boolean
 """
-DAY_PAGE = 1000
-"""The most rows in a page of a day's history, while workers may still update its rows (see `_page`)."""
 EXTENT = """
-select to_regclass(%(table)s) is not null, %(day)s::date >= (clock_timestamp() at time zone 'utc')::date or exists (
-    select from rota.member where kind = 'worker' and state = 'live' and (started_at at time zone 'utc')::date <= %(day)s::date),
+select to_regclass(%(table)s) is not null,
   coalesce(pg_relation_size(to_regclass(%(table)s)) / current_setting('block_size')::int, 0)
 """
 
@@ -415,15 +410,13 @@ def _recent(kind: RowKind, which: Filter) -> Steps[Page]:
     return Page((yield from list_rows(kind, which)), since=None if since is None else rfc3339(since))
 
 
-def _next_page(kind: RowKind, which: Filter, table: str = "", way: Literal["asc", "desc"] = "desc") -> Steps[Page]:
-    """The page that follows `which.after`. By default the latest job comes first, so new jobs do not keep a list from ending."""
+def _next_page(kind: RowKind, which: Filter) -> Steps[Page]:
+    """The page that follows `which.after`. The latest job comes first, so new jobs do not keep a list from ending."""
     of, marks = LISTS[kind], {f"after_{n}": mark for n, mark in enumerate((which.after or "").split())}
-    tests, order = _tests(of, which), ", ".join(f"x.{name} {way}" for name in of.paged)
+    tests, order = _tests(of, which), ", ".join(f"x.{name} desc" for name in of.paged)
     if marks:
-        tests += f" and ({', '.join(of.paged)}) {'<' if way == 'desc' else '>'} ({', '.join(f'%({name})s' for name in marks)})"
-    page = (
-        f"select * from (select * from {table or _table(kind, which)} where {tests}) x order by {order} limit %(page)s"
-    )
+        tests += f" and ({', '.join(of.paged)}) < ({', '.join(f'%({name})s' for name in marks)})"
+    page = f"select * from (select * from {_table(kind, which)} where {tests}) x order by {order} limit %(page)s"
     rows = yield from _read(_columns(kind), f"({page}) x order by {order}", _values(which) | marks)
     return Page(rows, " ".join(rows[-1][name] for name in of.paged) if len(rows) == which.page else None)
 
@@ -466,18 +459,11 @@ def _columns(kind: RowKind, *, whole: bool = False) -> dict[str, str]:
 
 
 def _page(day: str, after: str) -> Steps[Page]:
-    """A page of a day's table. The rows come in storage order, from the block `after` on.
-
-    If a handler returns after its `ctx.transaction()` has written the row, the worker adds the result. That update
-    moves the row in storage, so a page could miss or repeat it. While a worker of that day is alive, the rows therefore
-    come in the order of their keys.
-    """
+    """A page of a day's table. The rows come in storage order, from the block `after` on."""
     table = f"rota.history_{date.fromisoformat(day):%Y%m%d}"
-    ((there, moving, blocks),) = yield Query(EXTENT, {"table": table, "day": day})
+    ((there, blocks),) = yield Query(EXTENT, {"table": table})
     if not there:
         raise NotFound(f"there is no history of {day}: `rota export --list` shows the days that are kept")
-    if " " in after or (moving and not after):
-        return (yield from _next_page("history", Filter(page=DAY_PAGE, after=after), table, "asc"))
     first = int(after or 0)
     last = min(first + BLOCKS, blocks)
     within = f"{table} where ctid >= %(first)s::tid and ctid < %(last)s::tid"
