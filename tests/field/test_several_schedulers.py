@@ -44,7 +44,7 @@ def test_sgl_01_a_scheduler_that_cannot_claim_leaves_the_work_to_others(store_ur
 
 def test_sgl_03_sgl_07_members_with_the_same_host_and_pid_are_distinct(house):
     """They differ in `id bigint generated always as identity` of `rota.member`
-    (sched/store/postgres/migrations/versions/0001_tenses.sql).
+    (sched/store/postgres/migrations/0001_tenses.sql).
     """
     members = [house.run(house.store.join(SAME)) for _ in range(3)]
     assert len(set(members)) == 3

@@ -1,17 +1,20 @@
-"""Runs the schema migrations in `sched/store/postgres/migrations` with Alembic."""
+"""Brings the schema of a Postgres store up to date, in one transaction and under a lock.
 
-import io
+The files in `migrations` change the tables, and each of them runs once. Then all files in `functions` run, which create or replace
+the SQL functions and their triggers. They also run without a migration, if one of them has changed.
+"""
+
+import re
 import time
-from pathlib import Path
+from collections.abc import Collection, Iterator
 from typing import Any
 
 import sqlalchemy as sa
-from alembic import command
-from alembic.config import Config
 from psycopg import errors
 from rota.sched.base.errors import Unreachable
+from rota.sched.base.version import __version__
 from rota.sched.store.common.older_members import refuse_if_live
-from rota.sched.store.postgres import migrations, versions
+from rota.sched.store.postgres import versions
 from rota.sched.store.postgres.connections import engines
 from rota.sched.store.postgres.connections.forbid_commit import begin_lent
 from rota.sched.store.postgres.connections.hosts import Hosts
@@ -23,6 +26,22 @@ TRIES = 30
 
 PAUSE_SECONDS = 1.5
 """The time between two tries, in which schedulers and workers can do the work that the locks have delayed."""
+
+_LOCK = f"select pg_advisory_xact_lock({int.from_bytes(b'rota')});\nset local lock_timeout = '500ms';\n"
+"""Waits for the migrations of other hosts. The lock ends with the transaction, so it works behind PgBouncer.
+
+The timeout is the longest wait for a table, because members queue up behind a waiting migration.
+"""
+
+_BEGINNING = """
+-- IF NOT EXISTS would still need the right to create schemas.
+do $$ begin if to_regnamespace('rota') is null then create schema rota; end if; end $$;
+create table rota.migration (version_num varchar(32) not null constraint migration_pkc primary key);
+insert into rota.migration values ('');
+"""
+
+_EXISTING = "select proname from pg_proc where pronamespace = to_regnamespace('rota')"
+_RIGHTS = re.compile(r"^(grant|revoke) [^;]*;", re.MULTILINE)
 
 _LIVE = """
 select kind, host, pid, version from rota.member m
@@ -61,28 +80,42 @@ def _upgrade(connection: sa.Connection) -> str:
     if driver.prepare_threshold is None:  # behind a pooler
         begin_lent(connection, driver)
     connection.exec_driver_sql(for_migration(driver.info.server_version))
-    exists = connection.scalar(sa.text("select to_regclass('rota.migration')"))
-    version = connection.scalar(sa.text(versions.VERSION)) if exists else None
-    if version and version > versions.LATEST:  # the deployment was rolled back to this release
-        versions.require(version)
-        return str(version)
-    if version and version < versions.LATEST:  # migration STOP declares a member dead that joins after this check
-        refuse_if_live(connection.execute(sa.text(_LIVE)).all(), all_stop=version < versions.STOP)
-    config = _config()
-    config.attributes["connection"] = connection
-    command.upgrade(config, "head")
-    return str(connection.scalar(sa.text(versions.VERSION)))
+    connection.exec_driver_sql(_LOCK)
+    schema = versions.Schema("")
+    if connection.scalar(sa.text("select to_regclass('rota.migration')")):
+        schema = versions.Schema(*connection.exec_driver_sql(versions.SCHEMA).one())
+    if not versions.is_outdated(schema):  # it is newer if the deployment was rolled back to this release
+        versions.require(schema)
+        return schema.version
+    if "" < schema.version < versions.LATEST:  # migration STOP declares a member dead that joins after this check
+        refuse_if_live(connection.execute(sa.text(_LIVE)).all(), all_stop=schema.version < versions.STOP)
+    for script in migrations(schema.version, versions.LATEST):
+        _run(connection, script)
+    for script in functions(connection.scalars(sa.text(_EXISTING)).all()):
+        _run(connection, script)
+    return versions.LATEST
+
+
+def _run(connection: sa.Connection, script: str) -> None:
+    connection.exec_driver_sql(script, execution_options={"no_parameters": True})
 
 
 def upgrade_sql() -> str:
     """The statements that `upgrade` would run on an empty database."""
-    text = io.StringIO()
-    command.upgrade(_config(text), "head", sql=True)
-    return text.getvalue()
+    return "\n".join(["begin;\n", _LOCK, *migrations("", versions.LATEST), *functions(()), "commit;\n"])
 
 
-def _config(output: io.StringIO | None = None) -> Config:
-    config = Config(output_buffer=output) if output else Config()
-    config.set_main_option("script_location", str(Path(migrations.__file__).parent).replace("%", "%%"))
-    config.set_main_option("path_separator", "os")
-    return config
+def migrations(start: str, end: str) -> Iterator[str]:
+    """The scripts that take the tables from one version to another. An empty database has the version ""."""
+    if not start:
+        yield _BEGINNING
+    yield from (path.read_text("utf-8") for version, path in versions.MIGRATIONS.items() if start < version <= end)
+    yield f"update rota.migration set version_num = '{end}';\n"
+
+
+def functions(existing: Collection[str]) -> Iterator[str]:
+    """The scripts that create or replace all functions. The `existing` ones keep the rights that users have given or taken."""
+    for name, path in versions.FUNCTIONS.items():
+        script = path.read_text("utf-8")
+        yield _RIGHTS.sub("", script) if name in existing else script
+    yield f"update rota.migration set functions = '{versions.digest()}', release = '{__version__}';\n"

@@ -12,6 +12,7 @@ import pytest
 from rota import Client, after, at
 
 from tests import forks, previous
+from tests.catalog import CATALOG
 from tests.integration.releases.dumped_app import FAR, TEXT, TICKS, echo
 from tests.sql_servers import database_on
 from tests.waiting import BOUND, read_log, until
@@ -47,6 +48,18 @@ def restored(request, tmp_path):
 
 def test_each_release_has_a_dump():
     assert {name.partition("-")[0] for name in DUMPS} == previous.commits().keys()
+
+
+@pytest.mark.parametrize("restored", [name for name in DUMPS if name.endswith("postgres")], indirect=True)
+def test_the_store_of_a_release_gets_the_functions_and_triggers_of_a_new_one(restored, store_url):
+    def code(url):
+        with psycopg.connect(url) as db:
+            triggers = db.execute(f"{CATALOG['triggers']} and tgparentid = 0")
+            return {row[0] for row in db.execute(CATALOG["functions"])} | {*triggers}
+
+    with Client.open(restored) as client:
+        client.store.migrate()
+    assert code(restored) == code(store_url)
 
 
 @pytest.mark.parametrize("restored", DUMPS, indirect=True)

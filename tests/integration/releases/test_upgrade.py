@@ -15,7 +15,8 @@ from rota import Client, Refused
 from rota.sched.store.postgres import versions as schema
 
 from tests import forks, previous, trust
-from tests.conftest import BOUND, ROOT, create_roles, grant_rights
+from tests.catalog import catalog
+from tests.conftest import BOUND, create_roles, grant_rights
 from tests.integration.conftest import ROTA, fleet_on
 from tests.integration.releases import moved_facts
 from tests.waiting import until
@@ -75,7 +76,7 @@ def fleet_of(release, services, store, broker, logs):
     with fleet_on(store, broker, logs) as fleet:
         fleet.program = program
         fleet.env["PYTHONPATH"] = str(next((release / "compose").rglob("app.py")).parent)
-        assert fleet.value(schema.VERSION) == max(migrations(release))[:4]
+        assert fleet.value(schema.VERSION) == max(migrations(release))
         yield fleet
 
 
@@ -88,8 +89,8 @@ def migrate(program, store):
 
 
 def migrations(checkout):
-    folder = checkout / "sched" / "store" / "postgres" / "migrations" / "versions"
-    return {path.name: path.read_bytes() for path in folder.glob("[0-9]*")}
+    """The versions to which the migrations of a release lead."""
+    return {path.name[:4] for path in (checkout / "sched" / "store" / "postgres" / "migrations").rglob("[0-9]*")}
 
 
 @contextmanager
@@ -136,10 +137,15 @@ def stop(member):
 
 
 @pytest.mark.parametrize("release", ["old_release", "previous_release"])
-def test_released_migrations_are_unchanged_and_their_members_refuse_the_later_ones(release, request):
-    old, new = migrations(request.getfixturevalue(release)), migrations(ROOT)
-    assert [name for name in old if new.get(name) != old[name]] == []
-    assert min(schema.series(name) for name in new.keys() - old.keys()) == schema.series(max(old)) + 2
+def test_released_migrations_keep_their_effect_and_their_members_refuse_the_later_ones(release, request, make_database):
+    folder = request.getfixturevalue(release)
+    upgraded, new = (make_database(migrated=False) for _ in range(2))
+    for program, url in ((folder / ".venv" / "bin" / "rota", upgraded), (ROTA, upgraded), (ROTA, new)):
+        done = forks.run([str(program), "migrate", "--store", url])
+        assert done.returncode == 0, done.stderr
+    assert catalog(upgraded) == catalog(new)
+    last = max(migrations(folder))
+    assert min(schema.series(each) for each in schema.MIGRATIONS if each > last) == schema.series(last) + 2
 
 
 @pytest.mark.parametrize("release", ["old_fleet", "previous_fleet"])

@@ -160,11 +160,12 @@ async def test_a_long_statement_is_not_cut_off(place, worker, form, monkeypatch,
 def test_a_migration_behind_a_pooler_is_not_cut_off(place, store, monkeypatch, caplog):
     asked = count_questions(monkeypatch)
 
-    def slow(config, _):
+    def slow(_):
         while len(asked) < 3:
-            config.attributes["connection"].exec_driver_sql("select pg_sleep(2)")
+            yield "select pg_sleep(2)"
 
-    monkeypatch.setattr("alembic.command.upgrade", slow)
+    place.sql("update rota.migration set functions = null")
+    monkeypatch.setattr("rota.sched.store.postgres.migrate.functions", slow)
     assert store.migrate()
     assert findings(caplog) == []
 

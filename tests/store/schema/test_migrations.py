@@ -4,23 +4,17 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from pathlib import Path
 
 import psycopg
 import pytest
-import sqlalchemy as sa
-from alembic import command
-from alembic.script import ScriptDirectory
 from rota import NotMigrated, Refused, Unreachable
 from rota.sched.store import open_store
-from rota.sched.store.postgres import migrate, migrations, versions
-from rota.sched.store.postgres.migrate import _config
-from rota.sched.store.postgres.reading import doctor
+from rota.sched.store.postgres import migrate, versions
 from servers import process
 
 from tests.conftest import BOUND
 
-OLDER = sorted(path.name[:4] for path in (Path(migrations.__file__).parent / "versions").glob("0*.py"))[:-1]
+OLDER = list(versions.MIGRATIONS)[:-1]
 COLUMNS = """
 select table_name::text, column_name::text, data_type::text, is_nullable::text, column_default::text
 from information_schema.columns where table_schema = 'rota' order by 1, 2
@@ -42,21 +36,16 @@ def schema_of(url):
 
 @pytest.mark.parametrize("version", OLDER)
 def test_an_upgraded_schema_equals_a_new_one(empty_store_url, store_url, version):
-    engine = sa.create_engine(empty_store_url.replace("postgresql://", "postgresql+psycopg://"), poolclass=sa.NullPool)
-    with engine.begin() as connection:
-        config = _config()
-        config.attributes["connection"] = connection
-        command.upgrade(config, version)
+    with psycopg.connect(empty_store_url) as connection:
+        connection.execute("".join(migrate.migrations("", version)))
         connection.execute(
-            sa.text(
-                "do $$ begin execute format('create table rota.history_%s partition of rota.history for values from (%L) to (%L)',"
-                " to_char(clock_timestamp() at time zone 'utc', 'YYYYMMDD'),"
-                " date_trunc('day', clock_timestamp() at time zone 'utc')::text || '+00',"
-                " (date_trunc('day', clock_timestamp() at time zone 'utc') + interval '1 day')::text || '+00'); end $$"
-            )
+            "do $$ begin execute format('create table rota.history_%s partition of rota.history for values from (%L) to (%L)',"
+            " to_char(clock_timestamp() at time zone 'utc', 'YYYYMMDD'),"
+            " date_trunc('day', clock_timestamp() at time zone 'utc')::text || '+00',"
+            " (date_trunc('day', clock_timestamp() at time zone 'utc') + interval '1 day')::text || '+00'); end $$"
         )
         if version >= "0006":
-            connection.execute(sa.text(DAY_OPTIONS))
+            connection.execute(DAY_OPTIONS)
     with closing(open_store(empty_store_url)) as store:
         store.migrate()
     assert schema_of(empty_store_url) == schema_of(store_url)
@@ -68,13 +57,14 @@ def test_a_migration_skips_no_release_while_its_members_are_live(house, monkeypa
     house.join()
     house.sql("update rota.member set version = '0.5.0.dev0'")
     house.store.migrate()
+    house.sql("update rota.migration set version_num = '9998'")
     house.sql("update rota.member set version = '0.4.0.dev0'")
     with pytest.raises(Refused, match=r"these processes are live: scheduler .*0\.4\.0"):
         house.store.migrate()
 
 
-def test_the_code_names_its_latest_migration():
-    assert versions.REQUIRED <= versions.LATEST == ScriptDirectory.from_config(_config()).get_current_head()
+def test_no_two_migrations_have_one_number():
+    assert sorted(versions.MIGRATIONS[versions.LATEST].parent.glob("*.sql")) == list(versions.MIGRATIONS.values())
 
 
 def test_a_release_accepts_the_next_series_and_refuses_the_one_after(store_url):
@@ -89,23 +79,11 @@ def test_a_release_accepts_the_next_series_and_refuses_the_one_after(store_url):
             store.migrate()
 
 
-def test_doctor_warns_of_a_missing_migration_that_members_do_not_need(store_url, monkeypatch):
-    monkeypatch.setattr(doctor, "LATEST", "9999")
-    store = open_store(store_url)
-    with closing(store.link("test")) as link:
-        first, *others = link.run(store.checkup())
-    assert (first.state, first.remedy) == ("warning", "run `rota migrate`")
-    assert others
-
-
 @pytest.fixture
 def report(empty_store_url):
     """An open transaction that has read the history, which the next migration has to lock."""
-    engine = sa.create_engine(empty_store_url.replace("postgresql://", "postgresql+psycopg://"), poolclass=sa.NullPool)
-    with engine.begin() as connection:
-        config = _config()
-        config.attributes["connection"] = connection
-        command.upgrade(config, "0020")
+    with psycopg.connect(empty_store_url) as connection:
+        connection.execute("".join(migrate.migrations("", "0020")))
     with psycopg.connect(empty_store_url) as reader:
         reader.execute("select from rota.history")
         yield reader
@@ -129,8 +107,3 @@ def test_a_migration_that_gets_no_lock_gives_up_and_changes_nothing(empty_store_
     with pytest.raises(Unreachable, match="could not lock its tables"):
         open_store(empty_store_url).migrate()
     assert report.execute(versions.VERSION).fetchone() == ("0020",)
-
-
-def test_the_folder_of_the_installation_may_have_a_percent_sign(monkeypatch):
-    monkeypatch.setattr(migrations, "__file__", "/opt/a%2Fb/__init__.py")
-    assert _config().get_main_option("script_location") == "/opt/a%2Fb"

@@ -44,7 +44,7 @@ def test_every_place_has_a_path_to_an_end():
     ("constraint", "names"), [("run_state", STATES), ("member_state", get_args(model.MemberState))]
 )
 def test_the_stores_check_constraint_lists_exactly_the_states(constraint, names):
-    versions = resources.files("rota.sched.store.postgres.migrations.versions")
+    versions = resources.files("rota.sched.store.postgres.migrations")
     texts = [each.read_text("utf-8") for each in sorted(versions.iterdir(), key=str) if each.name.endswith(".sql")]
     *_, listed = re.findall(rf"constraint {constraint} check \(state in \(([^)]*)\)\)", "".join(texts))
     assert re.findall(r"'(\w+)'", listed) == list(names)

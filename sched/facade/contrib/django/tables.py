@@ -60,15 +60,17 @@ def outdated(using: str) -> str | None:
     if not _has_tables(using):
         return None
     postgres = connections[using].vendor == "postgresql"
-    table, latest = ("rota.migration", versions.LATEST) if postgres else ("rota_migration", sql_migrate.LATEST)
+    query = versions.SCHEMA if postgres else "select coalesce(max(version_num), '') from rota_migration"
     with closing(open_store(config.store_url(using))) as store, ExitStack() as stack:
         stack.callback((engine := store.engine("migrate", 1)).dispose)
         try:
             with engine.connect() as connection:
-                version = connection.exec_driver_sql(f"select max(version_num) from {table}").scalar() or ""  # noqa: S608
+                row = connection.exec_driver_sql(query).one()
         except DBAPIError as error:  # like `migrate`, ignore tables that this role may not access
             return None if _is_forbidden(error) else str(error.orig).partition("\n")[0]
-    return f"they are at version {version}, and not at {latest}" if version < latest else None
+    if row[0] < (latest := versions.LATEST if postgres else sql_migrate.LATEST):
+        return f"they are at version {row[0]}, and not at {latest}"
+    return "their SQL functions have changed" if postgres and versions.is_outdated(versions.Schema(*row)) else None
 
 
 def _is_forbidden(error: BaseException) -> bool:

@@ -23,6 +23,7 @@ from rota.sched.model.sql_text import SqlText
 from rota.sched.store.postgres.connections.forbid_commit import RESTORED
 from rota.sched.store.postgres.connections.session import IDLE_SECONDS
 from rota.sched.store.postgres.connections.waits import POLL_SECONDS, Connection
+from rota.sched.store.postgres.versions import FUNCTIONS
 from rota.sched.store.user_writes import Patience, Write, WriteFailed, execute, execute_each
 lazy from psycopg.pq.abc import PGresult
 
@@ -40,11 +41,7 @@ _KEPT = (
     *RESTORED,
 )
 """The settings to restore between two runs, because RESET ALL skips them or clears values that the group needs."""
-_ROTAS = (
-    "add_job_event,add_run_event,add_history_event,add_queue_event,react_to_death,keep_waiting,move_ties"
-    ",tell_end,canonical_json,submit,send_notice,notify_at_commit,with_few_logs,wake_for_signal,add_signal,signal,start_or_signal"
-    ",key_lives,leave_line,is_called_off,end_in_line,next_position,reaction,add_reaction,react_to_cancel,add_job_end"
-)
+_ROTAS = ",".join(FUNCTIONS)
 """The names of Rota's functions. A pattern would cost each group more time than its steps.
 
 The schema alone does not identify them, because a role named `rota` creates its own functions there, too.

@@ -1,1 +1,1 @@
-"""Schema migrations, which `rota.sched.store.postgres.migrate` runs with Alembic."""
+"""One file for each change of the tables. `rota migrate` runs them in the order of their numbers."""

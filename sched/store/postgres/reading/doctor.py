@@ -4,14 +4,13 @@ That sequence numbers the messages (`dispatch`) and attempts (`fence`) of runs, 
 """
 
 from rota.sched.base.durations import count_text, rough_text, size_text
-from rota.sched.base.version import __version__
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check
 from rota.sched.store.postgres.fragments import tick
 from rota.sched.store.postgres.reading.lists import past_days
 from rota.sched.store.postgres.reading.server_checks import connection_check, unwritable
 from rota.sched.store.postgres.search_path import search_path_checks
 from rota.sched.store.postgres.upkeep.events import event_view
-from rota.sched.store.postgres.versions import LATEST, mismatch
+from rota.sched.store.postgres.versions import SCHEMA, Schema, mismatch
 from rota.sched.store.status import late_days
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import Check, Row
@@ -34,7 +33,7 @@ WRAPAROUND = 2**31
 _ANY_DAY = "create table rota.history_rest partition of rota.history default"
 
 
-SCHEMA = "select current_setting('server_version'), (select version_num from rota.migration)"
+SERVER = "select current_setting('server_version')"
 
 LAST_DAY = """
 select max(right(c.relname, 8)), max(right(c.relname, 8)) > to_char(clock_timestamp() at time zone 'utc', 'YYYYMMDD')
@@ -133,15 +132,14 @@ def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list
 
 
 def _schema(url: str) -> Steps[Check]:
-    ((server, schema),) = yield Query(SCHEMA)
-    text = f"{url}, PostgreSQL {server}, schema {schema}"
+    ((server,),) = yield Query(SERVER)
+    schema = Schema(*(yield Query(SCHEMA))[0])
+    text = f"{url}, PostgreSQL {server}, schema {schema.version}"
     if found := mismatch(schema):
         reason, remedy = found
         return Check("store", "failed", f"{text}, which is {reason}", remedy)
     if found_check := (yield from unwritable(text)):
         return found_check
-    if schema < LATEST:
-        return Check("store", "warning", f"{text}, but version {__version__} has schema {LATEST}", "run `rota migrate`")
     return Check("store", "ok", text)
 
 

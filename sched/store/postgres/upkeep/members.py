@@ -112,8 +112,8 @@ def leave(
 
 @transaction()
 def identity() -> Steps[str]:
-    for (version,) in (yield Query(versions.VERSION)):
-        versions.require(version)
+    for row in (yield Query(versions.SCHEMA)):
+        versions.require(versions.Schema(*row))
     rows = yield Query("select id::text from rota.store")
     return str(rows[0][0])
 

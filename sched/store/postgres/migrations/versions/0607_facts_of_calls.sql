@@ -1,1 +1,0 @@
-alter table rota.step add column tied boolean, add column timed_out boolean;

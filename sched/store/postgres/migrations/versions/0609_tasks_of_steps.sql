@@ -1,1 +1,0 @@
-alter table rota.step add column tasks text;

@@ -1,1 +1,0 @@
-alter table rota.job add column runs integer;
