@@ -88,7 +88,6 @@ class Run(NamedTuple):
     backfill: who has backfilled the tick, and why it was missed.
     paused_by, paused_reason, paused_at: the pause of a run whose job has no row to record it. A job that runs once
         loses its row when a scheduler claims it.
-    goes_on: a worker of 0.6 has completed the run, but its handler is still running.
     app: the app whose code declares the run's schedule.
     predecessor: the job that this run's job has replaced, and for whose end the run waits.
     reported_death, reported_handler: for an `on_dead` job and its descendants, the run that died, and its handler.
@@ -134,7 +133,6 @@ class Run(NamedTuple):
     paused_by: str | None = None
     paused_reason: str | None = None
     paused_at: str | None = None
-    goes_on: bool = False
     app: str | None = None
     predecessor: str | None = None
     reported_death: str | None = None

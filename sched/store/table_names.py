@@ -22,7 +22,7 @@ _OF_JOBS = (
     *("mailbox_lease", "mailbox_binding", "mailbox_letter"),
     *("order_line", "order_place", "order_note"),
 )
-POSTGRES_CONTENT = (*_OF_JOBS, "dead", "history", "limits", "run_progress", "cancelled_run", "paused_run", "going_on")
+POSTGRES_CONTENT = (*_OF_JOBS, "dead", "history", "limits", "run_progress", "cancelled_run", "paused_run")
 SQL_CONTENT = (*_OF_JOBS, "limit")
 """The tables that jobs and workers fill. A store still works after someone has emptied them."""
 

@@ -19,7 +19,7 @@ from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.values import NewMember
 
 __all__ = [
-    "test_a_migration_skips_no_release_while_its_members_are_live",
+    "test_a_migration_waits_until_no_member_is_live",
     "test_a_new_store_equals_one_that_has_had_all_migrations",
     "test_a_store_of_the_first_version_gets_its_missing_table",
     "test_doctor_and_members_ask_for_a_missing_migration",
@@ -142,23 +142,21 @@ def test_a_store_of_the_first_version_gets_its_missing_table(new_url):
 
 def test_members_refuse_a_store_that_lacks_a_migration_of_the_same_schema_version(new_url):
     with opened(new_url()) as house:
-        execute(house.store, "update rota_migration set version_num = '0007'", "drop table rota_mailbox_lease")
+        execute(house.store, "update rota_migration set version_num = '0019'", "drop table rota_stream")
         with pytest.raises(NotMigrated, match=f"lacks migration {migrate.LATEST}.*rota migrate"):
             house.run(house.store.identity())
         house.store.migrate()
         assert house.run(house.store.identity())
-        house.keep_house()
-        house.run(house.store.keep_mailbox("a", [], 60))
+        assert rows(house.store)["rota_stream"] == []
 
 
-def test_a_migration_skips_no_release_while_its_members_are_live(new_url, monkeypatch):
-    monkeypatch.setattr("rota.sched.store.common.older_members.__version__", "0.6.0")
+def test_a_migration_waits_until_no_member_is_live(new_url):
     with opened(new_url()) as house:
-        old, _ = (house.run(house.store.join(NewMember("worker", "host", 1, v, 600))) for v in ("0.4.0", "0.5.0.dev0"))
-        execute(house.store, "update rota_migration set version_num = '0012'")
-        with pytest.raises(Refused, match=r"these processes are live: worker host:1 \(0\.4\.0\)\. Nothing"):
+        old = house.run(house.store.join(NewMember("worker", "host", 1, "0.8.0", 600)))
+        execute(house.store, "update rota_migration set version_num = '0023'")
+        with pytest.raises(Refused, match=r"these processes are live: worker host:1 \(0\.8\.0\)\. Nothing"):
             house.store.migrate()
-        assert rows(house.store)["rota_migration"] == [("0012",)]
+        assert rows(house.store)["rota_migration"] == [("0023",)]
         house.bed.silence(old)
         house.store.migrate()
         assert rows(house.store)["rota_migration"] == [(migrate.LATEST,)]

@@ -142,7 +142,7 @@ def _members(status: StatusView) -> Iterator[Check]:
     kinds = [m["kind"] for m in status.members if m["state"] == "live"]
     running = ", ".join(count_text(kinds.count(kind), kind) for kind in ("scheduler", "worker"))
     text = f"{running}, version {', '.join(sorted(versions)) or '-'}"
-    remedy = f"this is version {__version__}: finish the rolling update, or update the processes that were left out"
+    remedy = f"this is version {__version__}: update the processes that run another one"
     yield Check("members", "ok" if versions <= {__version__} else "warning", text, remedy)
     for m in status.members:
         if m["state"] == "silent":

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from psycopg import errors
 from rota.sched.base.errors import Unreachable
 from rota.sched.base.version import __version__
-from rota.sched.store.common.older_members import refuse_if_live
+from rota.sched.store.common.live_members import refuse_if_live
 from rota.sched.store.postgres import versions
 from rota.sched.store.postgres.connections import engines
 from rota.sched.store.postgres.connections.forbid_commit import begin_lent
@@ -87,8 +87,8 @@ def _upgrade(connection: sa.Connection) -> str:
     if not versions.is_outdated(schema):  # it is newer if the deployment was rolled back to this release
         versions.require(schema)
         return schema.version
-    if "" < schema.version < versions.LATEST:  # migration STOP declares a member dead that joins after this check
-        refuse_if_live(connection.execute(sa.text(_LIVE)).all(), all_stop=schema.version < versions.STOP)
+    if "" < schema.version < versions.LATEST:  # 0901 declares a member dead that joins after this check
+        refuse_if_live(connection.execute(sa.text(_LIVE)).all())
     for script in migrations(schema.version, versions.LATEST):
         _run(connection, script)
     for script in functions(connection.scalars(sa.text(_EXISTING)).all()):

@@ -123,7 +123,6 @@ create table rota.run (
   errors jsonb,                             -- an array, one entry for each failed or interrupted attempt
   retry_at timestamptz,
   checkpoint jsonb,                         -- the latest checkpoint of its attempts; if null, the table `run_checkpoint` may have one
-  progress jsonb,                           -- unused, but older clients select it; see the table `run_progress`
   -- What users did to it.
   cancel_requested boolean not null default false,
   cancel_reason text,                       -- who cancelled it, and why
@@ -156,7 +155,7 @@ create index run_earlier on rota.run (queue, scheduled_for)
 create index run_held on rota.run (limits, due_at) where ready_at = '9999-12-31 00:00+00';
 create index run_held_until on rota.run (expires_at) where ready_at = '9999-12-31 00:00+00' and expires_at is not null;
 
--- One partition for each day. A row changes only when a handler ends after its block has completed the run.
+-- One partition for each day. A row never changes.
 -- create_history_days.py creates the days, and upkeep/drop_old_history.py drops them.
 create table rota.history (
   job_id uuid not null,
@@ -164,7 +163,7 @@ create table rota.history (
   ended_at timestamptz not null,
   outcome text not null,
   reason text,
-  result jsonb,                             -- JSON null while a handler whose block has committed has yet to return
+  result jsonb,                             -- JSON null if a worker of 0.6 has lost it
   result_order text,                        -- the order of the keys in `result`
   queue text not null,
   handler text not null,
@@ -182,8 +181,7 @@ create table rota.history (
   losses smallint not null,
   errors jsonb,
   lineage jsonb,
-  backfill text,
-  goes_on boolean not null default false    -- a block has completed the run, and its handler has not ended yet
+  backfill text
 ) partition by range (ended_at);
 alter table rota.history replica identity full;  -- logical replication needs this for a table without a primary key
 create index history_latest on rota.history (job_id, ended_at);
@@ -320,13 +318,6 @@ create table rota.limits (
   own jsonb not null default '{}',          -- the rules that users have set, which override them
   state jsonb not null default '{}'         -- its pause, its circuit breaker, and which key is served next
 ) with (fillfactor = 50);
-
-create table rota.going_on (                -- runs with limits that a block has completed; each counts as running until its handler ends
-  fence bigint primary key,
-  owner bigint not null,
-  limits text collate "C" not null,
-  claimed_at timestamptz not null
-) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0, vacuum_truncate = false);
 
 create table rota.latest_start (            -- when a run last began under each rate limit; sched/model/limits/pace.py has the rule
   scope text primary key,                   -- a hash of the limit's name, with or without a key
@@ -614,9 +605,7 @@ create table rota.step (                    -- the stored results of a run's ste
   checkpoint text,                          -- the checkpoint of the call, as JSON
   call_id uuid,                             -- for `ctx.call`, the waiter on the edges to its children in `need`
   fingerprints text,                        -- the checksums of these children, as JSON
-  tied boolean,                             -- one of them has a key or needs other jobs
   timed_out boolean,                        -- the call's timeout has cancelled some of them
-  tasks text,                               -- the asyncio task that has called it, and its creators, as JSON
   primary key (job_id, scheduled_for, step_name)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 create index step_checked on rota.step (checked_at);

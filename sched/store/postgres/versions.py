@@ -1,9 +1,7 @@
 """The versions of the schema that this release can use (docs/guides/upgrading.md).
 
-A version has four digits, and the first two are its series. Each release that changes the schema starts a series: 0101
-and 0102 belong to one release, 0201 to a later one. Migrations keep the code of the previous series working. So a
-release knows that it can use the next series, although that does not exist yet. A migration that breaks older code
-skips a series, so that older releases refuse the schema.
+A version has four digits, and the first two are its series. A release accepts its own series and the next one. So each
+release that changes the schema skips a series, and earlier releases refuse its schema: 0901 follows 0712.
 
 SQL functions have no versions. The store records a digest of their files, and the release that has applied them.
 """
@@ -25,9 +23,6 @@ FUNCTIONS = {path.stem: path for path in sorted(Path(__file__).with_name("functi
 
 LATEST = max(MIGRATIONS)
 """The last migration in this package, and the oldest schema on which this release runs."""
-
-STOP = "0901"
-"""The last migration that breaks earlier releases, so that all schedulers and workers have to stop before it runs."""
 
 VERSION = "select version_num from rota.migration"
 

@@ -15,7 +15,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import duration_text, rfc3339, shifted
 from rota.sched.base.errors import Unreachable
 from rota.sched.model.access import Right
-from rota.sched.store.common.older_members import refuse_if_live
+from rota.sched.store.common.live_members import refuse_if_live
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import CLOCKS
 from rota.sched.store.transaction import Query, Steps
@@ -25,7 +25,7 @@ lazy from alembic import command
 lazy from alembic.config import Config
 lazy from alembic.ddl.impl import DefaultImpl
 
-LATEST = "0023"
+LATEST = "0024"
 """The last migration in this package. `tables.py` describes its result."""
 
 TRIES = 4
@@ -63,7 +63,7 @@ def _upgrade(engine: sa.Engine) -> None:
             for statement in _first_rows():
                 connection.execute(statement)
         elif (_value(connection, t.migration.c.version_num) or "") < LATEST:
-            refuse_if_live(_live(connection), all_stop=_value(connection, t.store.c.version) < t.VERSION)
+            refuse_if_live(_live(connection))
             run_migrations(connection)
 
 

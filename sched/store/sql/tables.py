@@ -24,10 +24,7 @@ lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.access import Right
 
 VERSION = 6
-"""The version of the schema.
-
-Members refuse any other, so only a migration that has to stop older members changes it.
-"""
+"""The version of the schema. Members refuse any other, so the first migration of each release raises it."""
 
 metadata = sa.MetaData()
 
@@ -62,14 +59,14 @@ _TYPES = {
         sa.Integer(),
     ),
     **dict.fromkeys(
-        ("catchup", "cancel_requested", "paused", "recurring", "held", "regardless", "goes_on", "again", "own"),
+        ("catchup", "cancel_requested", "paused", "recurring", "held", "regardless", "again", "own"),
         sa.Boolean(),
     ),
     **dict.fromkeys(("lease_s", "keep_s", "pause_s"), sa.Float()),
     **dict.fromkeys(("expect", "began", "matters", "cost"), sa.Double()),
     **dict.fromkeys(("scope", "lease", "exchange"), sa.String(36)),
     **dict.fromkeys(("members_paused", "leaf", "release_on_dead", "died", "follows", "founder"), sa.Boolean()),
-    **dict.fromkeys(("tied", "timed_out"), sa.Boolean()),
+    "timed_out": sa.Boolean(),
     **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since", "after_tick"), sa.String(27)),
 }
 
@@ -153,7 +150,7 @@ job = _table(
 while a schedule waits for one of its runs to end.
 """
 
-_RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested goes_on"
+_RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested"
 run = _table(
     "run",
     "job_id scheduled_for",
@@ -163,7 +160,6 @@ run = _table(
     sa.Index("rota_run_state", "state", "ended_at"),
     sa.Index("rota_run_ended", "ended_at"),
     sa.Index("rota_run_held", "state", "limits", "due_at"),
-    sa.Index("rota_run_goes_on", "goes_on"),
 )
 """Live, dead and ended runs."""
 key = _table(
@@ -223,7 +219,7 @@ step = _table(
     "job_id scheduled_for step_name",
     "number begun_at checked_at",
     "ended_at result until signals signal_name turn after_turn call_of error attempts checkpoint call_id fingerprints "
-    "tied timed_out tasks",
+    "timed_out",
     sa.Index("rota_step_checked", "checked_at"),
     sa.Index("rota_step_call", "call_id"),
 )

@@ -45,7 +45,6 @@ def test_the_tables_of_postgres_have_the_listed_columns(store_url):
         "errors",
         "result",
         "result_order",
-        "goes_on",
     }
 
 

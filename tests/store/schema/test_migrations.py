@@ -51,16 +51,14 @@ def test_an_upgraded_schema_equals_a_new_one(empty_store_url, store_url, version
     assert schema_of(empty_store_url) == schema_of(store_url)
 
 
-def test_a_migration_skips_no_release_while_its_members_are_live(house, monkeypatch):
+def test_a_migration_waits_until_no_member_is_live(house, monkeypatch):
+    member = house.join()
+    house.store.migrate()  # it has nothing to do
     monkeypatch.setattr(versions, "LATEST", "9999")
-    monkeypatch.setattr("rota.sched.store.common.older_members.__version__", "0.6.0")
-    house.join()
-    house.sql("update rota.member set version = '0.5.0.dev0'")
-    house.store.migrate()
-    house.sql("update rota.migration set version_num = '9998'")
-    house.sql("update rota.member set version = '0.4.0.dev0'")
-    with pytest.raises(Refused, match=r"these processes are live: scheduler .*0\.4\.0"):
+    with pytest.raises(Refused, match="these processes are live: scheduler "):
         house.store.migrate()
+    house.run(house.store.leave(member))
+    assert house.store.migrate() == "9999"
 
 
 def test_no_two_migrations_have_one_number():

@@ -14,8 +14,8 @@ end $$;
 
 revoke execute on function rota.end_in_line from public;
 
-create or replace trigger leave_line after insert or update of goes_on on rota.history for each row
-when (new.order_key is not null and not new.goes_on) execute function rota.end_in_line('ended');
+create or replace trigger leave_line after insert on rota.history for each row
+when (new.order_key is not null) execute function rota.end_in_line('ended');
 
 create or replace trigger leave_line after insert or update of fence on rota.dead for each row
 when (new.order_key is not null) execute function rota.end_in_line('dead');

@@ -29,10 +29,6 @@ begin
       quote_nullable(left(signal, 210)), ' and its key ', quote_nullable(left(signal_key, 210)),
       ': give texts of 1 to 200 characters, without spaces at their ends, and a value of at most 1 MiB');
   end if;
-  for known in select m.kind, m.host, m.pid, m.version from rota.member m where m.state = 'live' and m.version ~ '^0[.][0-5][.]' loop
-    raise exception using errcode = 'object_not_in_prerequisite_state', message = concat('a submit with a signal needs Rota 0.6, but ',
-      format('%s %s:%s (%s)', known.kind, known.host, known.pid, known.version), ' is older. Upgrade it, and try again');
-  end loop;
   job := rota.submit(handler, args, queue => queue, tenant => tenant, after => after);  -- it checks the request in any case
   select jsonb_build_object('handler', j.handler, 'queue', j.queue, 'tenant', j.tenant, 'args', rota.canonical_json(j.args), 'key', key,
     'request', hash, 'when', jsonb_strip_nulls(jsonb_build_object('after', extract(epoch from after)::float8)))::text

@@ -14,7 +14,7 @@ end $$;
 
 revoke execute on function rota.tell_end from public;
 
-create or replace trigger awaited after insert or update on rota.history for each row
+create or replace trigger awaited after insert on rota.history for each row
 when (case when pg_try_advisory_lock(1919906913, uuid_hash(new.job_id)) then not pg_advisory_unlock(1919906913, uuid_hash(new.job_id)) else true end)
 execute function rota.tell_end();
 
