@@ -27,5 +27,5 @@ def catalog(url):
     """The objects and the rows of a store, without its id."""
     with psycopg.connect(url) as db:
         tables = db.execute("select tablename from pg_tables where schemaname = 'rota'").fetchall()
-        rows = {name: f"select to_jsonb(t) - 'id' from rota.{name} t" for (name,) in tables if name != "migration"}
+        rows = {name: f"select to_jsonb(t) - 'id' from rota.{name} t" for (name,) in tables}
         return {(kind, repr(row)) for kind, query in (CATALOG | rows).items() for row in db.execute(query)}

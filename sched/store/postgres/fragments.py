@@ -85,7 +85,7 @@ def columns(names: Iterable[str], of: str = "", /, **instead: str) -> str:
     return ", ".join(instead.get(name, f"{of}.{name}" if of else name) for name in names)
 
 
-COPIED, COPIED_TO_HISTORY = ((*names, "key_order") for names in (INHERITED, INHERITED_BY_HISTORY))
+COPIED, COPIED_TO_HISTORY = ((*names, "json_order") for names in (INHERITED, INHERITED_BY_HISTORY))
 """The inherited columns, with the one that only this store needs (`key_order.py`)."""
 JOB_TO_RUN = columns(COPIED)
 """The columns that a run copies from its job."""

@@ -25,7 +25,7 @@ def order_of(text: str | None) -> str | None:
 
 
 def job_order(args: str, meta: object) -> str | None:
-    """The column `key_order` of a job or run, which has the orders of its arguments and of its `meta`."""
+    """The column `json_order` of a job or run, which has the orders of its arguments and of its `meta`."""
     parsed = _parsed(args)
     if not meta and (not parsed or (args.rfind("{") == 0 and _is_sorted(tuple(parsed)))):  # nearly all jobs
         return None
@@ -41,7 +41,7 @@ def in_order(value: Any, order: str | None) -> Any:
 
 
 def job_in_order(args: Any, policy: Any, order: str | None) -> None:
-    """Like `in_order`, for the column `key_order` of a job or run."""
+    """Like `in_order`, for the column `json_order` of a job or run."""
     parts = json.loads(order) if order else {}
     _restore(args, parts.get("args"))
     _restore(policy.get("meta") if isinstance(policy, dict) else None, parts.get("meta"))
@@ -61,7 +61,7 @@ def job_texts_in_order(args: str, policy: str | None, order: str | None) -> tupl
 
 def row_in_order(row: dict[str, Any]) -> None:
     """Applies and removes the orders in the row of a list. Django's connections return its values as text."""
-    order, as_text = row.pop("key_order"), isinstance(row["args"], str)
+    order, as_text = row.pop("json_order"), isinstance(row["args"], str)
     if as_text and order:
         row["args"], _ = job_texts_in_order(row["args"], None, order)
     job_in_order(row["args"], row.get("policy"), order)

@@ -1,5 +1,5 @@
--- The tables of the Postgres store after all migrations, for reading. The folder `functions` has the functions and triggers.
--- tests/store/schema/test_schema.py compares this file with a migrated store.
+-- The tables of the Postgres store, for reading. The folder `functions` has the functions and triggers. This file shows the version
+-- under FIRST ROWS, and each release brings it up to date. tests/store/schema/test_schema.py compares it with a migrated store.
 --
 -- `job` holds future work, `run` live runs, `history` ended runs, and `dead` runs that failed for good. A column that they share has its
 -- comment only where it first appears. A job id and a `scheduled_for` identify a run.
@@ -28,7 +28,7 @@ create table rota.job (
   queue text not null,
   handler text not null,
   args jsonb not null,
-  key_order text,                           -- the order of the keys in `args` and `meta`, as JSON (sched/store/postgres/key_order.py)
+  json_order text,                           -- the order of the keys in `args` and `meta`, as JSON (sched/store/postgres/key_order.py)
   policy jsonb,                             -- the job's own retry, timeout, expires and expect; and the meta and trace of its submit
   tenant text,
   submitter text,                           -- the AMQP user; empty for a message without user_id, null for other submits
@@ -87,7 +87,7 @@ create table rota.run (
   queue text not null,
   handler text not null,
   args jsonb not null,
-  key_order text,
+  json_order text,
   policy jsonb,
   tenant text,
   submitter text,
@@ -168,7 +168,7 @@ create table rota.history (
   queue text not null,
   handler text not null,
   args jsonb not null,
-  key_order text,
+  json_order text,
   tenant text,
   submitter text,
   order_key text,
@@ -197,7 +197,7 @@ create table rota.dead (
   queue text not null,
   handler text not null,
   args jsonb not null,
-  key_order text,
+  json_order text,
   policy jsonb,
   tenant text,
   submitter text,
@@ -227,7 +227,7 @@ create table rota.run_checkpoint (          -- the latest checkpoint that a bloc
   job_id uuid not null,
   scheduled_for timestamptz not null,
   value jsonb not null,
-  key_order text,                           -- the order of the keys in `value`
+  json_order text,                           -- the order of the keys in `value`
   primary key (job_id, scheduled_for)
 );
 
@@ -630,7 +630,7 @@ create table rota.signal (
   scheduled_for timestamptz,                -- the run that gets it; null for the only run of its job
   signal_name text not null,
   value jsonb not null,
-  key_order text,                           -- the order of the keys in `value`
+  json_order text,                           -- the order of the keys in `value`
   sent_at timestamptz not null default clock_timestamp(),
   sent_by text not null,
   taken_by text,                            -- the wait that has received it
@@ -647,6 +647,7 @@ create index signal_unread on rota.signal (job_id) where follows and taken_by is
 -- FIRST ROWS
 
 insert into rota.store default values;
+insert into rota.migration values ('0904');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

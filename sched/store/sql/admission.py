@@ -23,11 +23,11 @@ from rota.sched.store.transaction import Query, Steps
 lazy from rota.sched.store.sql.base import Base
 
 _j, _r = t.job.c, t.run.c
-GOING = sa.select(t.queue.c.name, t.queue.c.cap).where(~t.queue.c.paused)
+GOING = sa.select(t.queue.c.queue, t.queue.c.cap).where(~t.queue.c.paused)
 """The queues that are not paused, each with its cap on runs that are published but have not begun."""
 
 _ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id, ~t.BACKFILLED | t.HAS_TURN)
-FREE_SCHEDULES = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE)
+FREE_SCHEDULES = sa.select(t.job).where(_j.is_schedule, _j.held, ~_j.paused, ~_ALIVE)
 """Schedules that have waited for their runs to end (`job.held`), and can continue. A backfilled run counts only if it has the turn."""
 
 _HELD = sa.select(*t.RUN).where(_r.state == "held").order_by(_r.due_at).with_for_update(skip_locked=True)

@@ -163,7 +163,7 @@ def settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
     if any(end.kind in again for end in ends):
         limits = yield from limits_of(store, runs.values())
         ends = [with_limits(end, run, limits(run)) if (run := runs.get(end.key)) else end for end in ends]
-        paused = {name for (name,) in (yield Query(sa.select(t.queue.c.name).where(t.queue.c.paused)))}
+        paused = {name for (name,) in (yield Query(sa.select(t.queue.c.queue).where(t.queue.c.paused)))}
         stopped = {key for key, run in runs.items() if run.queue in paused}
         ends = [end._replace(redispatch=True) if end.kind in again and end.key in stopped else end for end in ends]
     now, before = (yield from store.now()), dict(runs)

@@ -23,7 +23,7 @@ lazy from rota.sched.store.transaction import Transaction
 _SAVE, _UNDO, _KEEP = "savepoint rota_step", "rollback to savepoint rota_step", "release savepoint rota_step"
 _NO_SAVEPOINT = 1305
 """MySQL's error for a savepoint that does not exist."""
-_LOCK_FILE = "update rota_queue set name = name where 0"
+_LOCK_FILE = "update rota_queue set cap = cap where 0"
 """Takes SQLite's write lock, and changes nothing.
 
 It waits for another writer, unless the transaction has already read.

@@ -27,7 +27,9 @@ lazy from rota.sched.store.sql.base import Base
 
 _j, _r = t.job.c, t.run.c
 _LOCK_JOBS = locking(sa.select(t.job).where(_j.id.in_(KEYS)), t.job)
-_LOCK_IDLE = locking(sa.select(_j.id).where(_j.id.in_(KEYS), ~_j.recurring, _j.name.is_(None)), t.job, skip_locked=True)
+_LOCK_IDLE = locking(
+    sa.select(_j.id).where(_j.id.in_(KEYS), ~_j.is_schedule, _j.name.is_(None)), t.job, skip_locked=True
+)
 _WITH_RUNS = sa.select(_r.job_id).where(_r.job_id.in_(KEYS))
 
 
@@ -51,7 +53,7 @@ def _cancel_locked(store: Base, jobs: Sequence[Any], why: str, now: str) -> Step
         ticks = (job.scheduled_for if due_waits_for(job.next_run_at) != "time" else None for job in jobs)
         runs = [never_ran(job, "cancelled", why, now, tick) for job, tick in zip(jobs, ticks, strict=True)]
         yield from store.after_ends([run for run in (yield from store.add(runs)) if run.order_key is not None])
-        yield from store.add_clean_ups([run for run, job in zip(runs, jobs, strict=True) if not job.recurring])
+        yield from store.add_clean_ups([run for run, job in zip(runs, jobs, strict=True) if not job.is_schedule])
 
 
 def lock_idle(store: Base, targets: Sequence[Target]) -> Steps[set[Target]]:
@@ -162,14 +164,14 @@ def wake(job_id: str, *, at_once: bool) -> Steps[None]:  # noqa: ARG001 - other 
 
 
 def lock_pause(store: Base, name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
-    table, key = (t.queue, t.queue.c.name) if queue else (t.job, t.job.c.id)
+    table, key = (t.queue, t.queue.c.queue) if queue else (t.job, t.job.c.id)
     columns = (table.c[each] for each in ("paused", "paused_by", "paused_at", "paused_reason"))
     rows = yield Query(sa.select(*columns).where(key == name).with_for_update())
     return ((yield from store.clock()), Paused(*rows[0])) if rows else None
 
 
 def write_pause(store: Base, name: str, state: Paused, *, queue: bool) -> Steps[None]:
-    table, key = (t.queue, t.queue.c.name) if queue else (t.job, t.job.c.id)
+    table, key = (t.queue, t.queue.c.queue) if queue else (t.job, t.job.c.id)
     whose = {"paused_by": state.by, "paused_at": state.at, "paused_reason": state.reason}
     if not queue:
         whose["members_paused"] = None

@@ -37,7 +37,7 @@ _QUEUE: Any = sa.bindparam("queue")
 DUE = sa.select(t.job).where(~_j.paused, ~_j.held, _j.next_run_at <= _NOW)
 DUE = DUE.order_by(_j.next_run_at).limit(_LIMIT)
 """The first `limit` jobs and schedules that are due `now`."""
-_DUE_JOBS = DUE.where(_j.queue == _QUEUE, ~_j.recurring).with_for_update(skip_locked=True)
+_DUE_JOBS = DUE.where(_j.queue == _QUEUE, ~_j.is_schedule).with_for_update(skip_locked=True)
 _DUE_JOBS = _DUE_JOBS.with_only_columns(*brief(t.job.c))
 _READY = sa.select(*brief(t.RUN)).where(_r.queue == _QUEUE, _r.ready_at <= _NOW).order_by(_r.ready_at).limit(_LIMIT)
 _READY = _READY.with_for_update(skip_locked=True)
@@ -51,8 +51,8 @@ def _next_due(queues: tuple[str, ...]) -> sa.CompoundSelect[Any]:
     for queue in queues:
         mine = (_j.queue == queue, ~_j.paused, ~_j.held)
         for kind, column, where in (
-            ("job", _j.next_run_at, (*mine, ~_j.recurring)),
-            ("schedule", _j.next_run_at, (*mine, _j.recurring)),
+            ("job", _j.next_run_at, (*mine, ~_j.is_schedule)),
+            ("schedule", _j.next_run_at, (*mine, _j.is_schedule)),
             ("run", _r.ready_at, (_r.queue == queue, _r.ready_at.is_not(None))),
         ):
             parts.append(sa.select(sa.literal(kind), sa.literal(queue), sa.func.min(column)).where(*where))

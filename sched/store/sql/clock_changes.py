@@ -24,7 +24,7 @@ def follow_clock(store: Base) -> Steps[list[str]]:
         runs = yield from store.lock_runs(r.ended_at.is_(None))
         yield from store.write(run.set_back(now) for run in runs)
     rules = zone_source().iana
-    old = sa.and_(t.job.c.recurring, sa.func.coalesce(t.job.c.zone_data, "") < rules, t.job.c.schedule.like('%"tz"%'))
+    old = sa.and_(t.job.c.is_schedule, sa.func.coalesce(t.job.c.zone_data, "") < rules, t.job.c.schedule.like('%"tz"%'))
     ahead = t.job.c.next_run_at > now
     jobs: list[Any] = yield Query(sa.select(t.job).where(ahead if back else old).with_for_update(skip_locked=True))
     moved = []

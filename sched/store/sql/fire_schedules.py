@@ -25,7 +25,7 @@ from rota.sched.store.values import Fired
 lazy from rota.sched.store.sql.base import Base
 
 _j, _r = t.job.c, t.run.c
-_DUE_SCHEDULES = DUE.where(_j.recurring, _j.queue.in_(sa.bindparam("queues", expanding=True))).with_for_update(
+_DUE_SCHEDULES = DUE.where(_j.is_schedule, _j.queue.in_(sa.bindparam("queues", expanding=True))).with_for_update(
     skip_locked=True
 )
 _LIVE = (_r.ended_at.is_(None), _r.job_id == sa.bindparam("job"))

@@ -20,13 +20,13 @@ CAP = 20_000
 
 
 def missing_queues(names: Collection[str]) -> Steps[list[str]]:
-    known = {name for (name,) in (yield Query(sa.select(t.queue.c.name).where(t.queue.c.name.in_(names))))}
+    known = {name for (name,) in (yield Query(sa.select(t.queue.c.queue).where(t.queue.c.queue.in_(names))))}
     return sorted({*names} - known)
 
 
 def add_queues(store: Base, names: Collection[str]) -> Steps[bool]:
     """Creates queues that do not exist yet. Returns True."""
-    new = [{"name": name, "paused": False, "cap": CAP} for name in (yield from missing_queues(names))]
+    new = [{"queue": name, "paused": False, "cap": CAP} for name in (yield from missing_queues(names))]
     if new and store.dialect in MYSQL:  # the snapshot of a caller's transaction may lack a queue
         yield from insert_missing(t.queue, new)
     elif new:
@@ -119,4 +119,4 @@ def no_such_queue(name: str) -> Steps[NotFound]:
 
 
 def has_queue(name: str) -> Steps[bool]:
-    return bool((yield Query(sa.select(t.queue.c.name).where(t.queue.c.name == name))))
+    return bool((yield Query(sa.select(t.queue.c.queue).where(t.queue.c.queue == name))))

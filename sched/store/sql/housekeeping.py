@@ -108,14 +108,14 @@ def _unused(store: Base) -> Steps[list[str]]:
     latest = {app: seen_at for app, seen_at, _ in handlers}
     declared = {queue for app, seen_at, queue in handlers if seen_at > shifted(latest[app], -SERVED_SECONDS)}
     used: list[Any] = [served, live, sa.select(t.job.c.queue), declared]
-    idle = (~t.queue.c.paused, *(t.queue.c.name.not_in(names) for names in used))
-    return sorted(name for (name,) in (yield Query(sa.select(t.queue.c.name).where(*idle))))
+    idle = (~t.queue.c.paused, *(t.queue.c.queue.not_in(names) for names in used))
+    return sorted(name for (name,) in (yield Query(sa.select(t.queue.c.queue).where(*idle))))
 
 
 @transaction()
 def _forget_queues(store: Base, names: Sequence[str]) -> Steps[list[str]]:
     gone = sorted({*names} & {*(yield from _unused(store).steps())})
-    yield Query(Delete(t.queue).where(t.queue.c.name.in_(gone)))
+    yield Query(Delete(t.queue).where(t.queue.c.queue.in_(gone)))
     return gone
 
 

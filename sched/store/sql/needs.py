@@ -77,7 +77,7 @@ def unfit(ids: Sequence[str]) -> Steps[dict[str, str]]:
 
     A schedule that has ended has no row in `job`, so it is recognized only by having several runs.
     """
-    jobs = sa.select(_j.id, sa.case((_j.recurring, 2), else_=1)).where(_j.id.in_(KEYS))
+    jobs = sa.select(_j.id, sa.case((_j.is_schedule, 2), else_=1)).where(_j.id.in_(KEYS))
     counts = sa.select(_r.job_id, sa.func.count()).where(_r.job_id.in_(KEYS)).group_by(_r.job_id)
     found = Counter[str]()
     for job_id, runs in (yield from in_portions(sa.union_all(jobs, counts), ids)):

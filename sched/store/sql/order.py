@@ -74,7 +74,7 @@ def _heads() -> sa.Executable:
     stored = _r.ready_at.is_not(None) | (_r.state == "held")
     own = sa.func.coalesce(sa.case((_j.paused, _j.paused_at)), _r.paused_at)
     queue = sa.case((own.is_(None), sa.func.coalesce(_j.queue, sa.case((stored, _r.queue)))))
-    paused = sa.func.coalesce(own, sa.select(q.paused_at).where(q.name == queue, q.paused).scalar_subquery())
+    paused = sa.func.coalesce(own, sa.select(q.paused_at).where(q.queue == queue, q.paused).scalar_subquery())
     rows = keys.join(t.order_place, _p.job_id == first).outerjoin(t.job, _j.id == _p.job_id)
     followed = line.where(other.position > _p.position).exists()
     facts = sa.select(_p.order_key, _p.job_id, _p.position, followed, state, due, since, paused, queue)

@@ -13,7 +13,7 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.transaction import Query, Steps, transaction
 lazy from rota.sched.store.sql.base import Base
 
-EXPECTING = sa.select(t.job.c.id).where(t.job.c.recurring, t.job.c.policy.like('%"expect"%'))
+EXPECTING = sa.select(t.job.c.id).where(t.job.c.is_schedule, t.job.c.policy.like('%"expect"%'))
 """The schedules that have an `expect`. It matches the text of the policy, so it can also find others."""
 
 

@@ -136,7 +136,7 @@ def _time(kind: RowKind, c: Any) -> Any:
 
 def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     jobs = kind in {"job", "schedule"}
-    paused = {name for (name,) in (yield Query(sa.select(t.queue.c.name).where(t.queue.c.paused)))}
+    paused = {name for (name,) in (yield Query(sa.select(t.queue.c.queue).where(t.queue.c.paused)))}
     c = _table(kind, which).c
     at = _time(kind, c)
     where = yield from chosen(c, at, which)
@@ -144,7 +144,7 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     where += [] if which.jobs is None else [(c.id if jobs else c.job_id).in_(which.jobs)]
     where += [asks(c)] if which.asks else []
     if kind == "schedule":
-        where.append(c.recurring)
+        where.append(c.is_schedule)
     if not jobs:
         where.append(_ended(c) if kind == "history" else c.state.in_(_STATES[kind]))
     if jobs and which.state == "waiting":
@@ -193,7 +193,7 @@ def _latest(kind: RowKind, which: Filter) -> Any:
     at = _time(kind, t.job.c if jobs else t.run.c)
     until = [] if which.until is None else [at <= rfc3339(which.until)]
     if jobs:
-        return sa.select(t.job).where(*[t.job.c.recurring] * (kind == "schedule"), *until).order_by(t.job.c.id.desc())
+        return sa.select(t.job).where(*[t.job.c.is_schedule] * (kind == "schedule"), *until).order_by(t.job.c.id.desc())
     return sa.select(t.run).where(t.run.c.state.in_(_STATES[kind]), *until).order_by(at.desc())
 
 
@@ -265,7 +265,8 @@ def status(store: Base) -> Steps[StatusView]:
     due_s = {queue: seconds_between(at, now) for queue, at in (yield Query(oldest.where(~j.held).group_by(j.queue)))}
     dead_runs = sa.select(r.queue, sa.func.count(), sa.func.max(r.ended_at)).where(r.state == "dead").group_by(r.queue)
     dead = {queue: (count, latest) for queue, count, latest in (yield Query(dead_runs))}
-    rows = yield Query(sa.select(t.queue).order_by(t.queue.c.name))
+    name, *others = t.queue.c
+    rows = yield Query(sa.select(name.label("name"), *others).order_by(name))
     queues = [{**row._asdict(), "dead": dead.get(row.name, (0, None))[0]} for row in rows]
     yield from _add_backlogs(queues, {queue: due for queue, (_, _, due, _) in jobs.items()}, now)
     last = (yield from store.rows("dead", Filter(limit=1))) if dead else []

@@ -179,15 +179,15 @@ def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
 def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdict]:
     """Stores a signal, and wakes a sleeping run that waits for it.
 
-    It mirrors the SQL functions `rota.add_signal` and `rota.wake_for_signal` of the Postgres store.
+    It mirrors the SQL functions `rota.store_signal` and `rota.wake_for_signal` of the Postgres store.
     """
-    jobs = yield Query(sa.select(t.job.c.recurring).where(t.job.c.id == job_id).with_for_update())
+    jobs = yield Query(sa.select(t.job.c.is_schedule).where(t.job.c.id == job_id).with_for_update())
     runs = yield from store.lock_runs(t.LIVE_OR_DEAD if tick is None else t.run.c.scheduled_for == tick, job=job_id)
     same = sa.select(t.signal).where(_g.job_id == job_id, _g.signal_key == signal.key)
     for row in (yield Query(same.with_for_update(read=True))):
         alike = (row.signal_name, loads(row.value)) == (signal.name, loads(signal.value))
         return "duplicate" if alike and (None in {row.scheduled_for, tick} or row.scheduled_for == tick) else "conflict"
-    if tick is None and (len(runs) > 1 or (jobs and jobs[0].recurring)):
+    if tick is None and (len(runs) > 1 or (jobs and jobs[0].is_schedule)):
         return "schedule"
     if not (any(run.live or run.state == "dead" for run in runs) or (jobs and tick is None)):
         return "ended" if runs or tick is None else "unknown"

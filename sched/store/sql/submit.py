@@ -204,10 +204,10 @@ def job_row(job: NewJob, now: str) -> dict[str, Any]:
     if isinstance(job.when, Once):
         tick = rfc3339(job.when.at) if job.when.at else shifted(now, job.when.after or 0.0)
         start = job.waiting_due or max(tick, now)
-        return row | {"recurring": False, "scheduled_for": tick, "next_run_at": start}
+        return row | {"is_schedule": False, "scheduled_for": tick, "next_run_at": start}
     first, due, mark = first_due(job.when, job.id, datetime.fromisoformat(now))
     return row | {
-        "recurring": True,
+        "is_schedule": True,
         "missed": 0,
         "schedule": t.json_text(job.when.to_json()),
         "scheduled_for": rfc3339(first),

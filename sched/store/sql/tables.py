@@ -59,7 +59,7 @@ _TYPES = {
         sa.Integer(),
     ),
     **dict.fromkeys(
-        ("catchup", "cancel_requested", "paused", "recurring", "held", "regardless", "again", "own"),
+        ("catchup", "cancel_requested", "paused", "is_schedule", "held", "regardless", "again", "own"),
         sa.Boolean(),
     ),
     **dict.fromkeys(("lease_s", "keep_s", "pause_s"), sa.Float()),
@@ -133,14 +133,14 @@ def _except(names: Iterable[str], others: str) -> str:
     return " ".join(name for name in names if name not in others.split())
 
 
-_JOB_REQUIRED = "queue handler args scheduled_for next_run_at created_at recurring paused held version"
+_JOB_REQUIRED = "queue handler args scheduled_for next_run_at created_at is_schedule paused held version"
 job = _table(
     "job",
     "id",
     _JOB_REQUIRED,
     f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left zone_data ahead"
     " paused_by paused_reason paused_at members_paused changes needs missed runs",
-    sa.Index("rota_job_due", "queue", "recurring", "paused", "held", "next_run_at"),
+    sa.Index("rota_job_due", "queue", "is_schedule", "paused", "held", "next_run_at"),
     sa.UniqueConstraint("name", name="rota_job_name"),
     sa.CheckConstraint(f"needs is null or next_run_at = '{waits.NEEDS}'", "rota_job_waits_for_others"),
 )
@@ -252,7 +252,7 @@ order_place = _table(
 order_note = _numbered("order_note", "order_key")
 """`sched/store/postgres/schema.sql` explains `order_line`, `order_place` and `order_note`."""
 
-queue = _table("queue", "name", "paused cap", "paused_by paused_reason paused_at")
+queue = _table("queue", "queue", "paused cap", "paused_by paused_reason paused_at")
 handler = _table("handler", "name app", "queue args_schema options seen_at", "declarations")
 served = _table("served", "queue app", "seen_at")
 event = _table("event", "number", "type at queue", "job_id scheduled_for name handler tenant attempts reason")

@@ -7,9 +7,11 @@ import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 
 import psycopg
 import pytest
+import sqlalchemy as sa
 from app import app
 from rota import Client, Refused
 from rota.sched.store.postgres import versions as schema
@@ -18,7 +20,8 @@ from tests import forks, previous, trust
 from tests.catalog import catalog
 from tests.conftest import BOUND, create_roles, grant_rights
 from tests.integration.conftest import ROTA, fleet_on
-from tests.integration.releases import moved_facts
+from tests.integration.releases import moved_facts, old_client
+from tests.sql_servers import database_on
 from tests.waiting import until
 
 pytestmark = pytest.mark.empty_vhost
@@ -172,16 +175,47 @@ def test_each_job_has_one_effect_through_an_upgrade_with_a_stop(release, request
             fleet.members.remove(late)
 
 
-@pytest.mark.parametrize("kind", ["postgres", "sqlite", "mariadb"])
-def test_each_fact_moves_to_its_own_place(old_release, kind, request, tmp_path):
-    fixture = {"postgres": "empty_store_url", "mariadb": "mariadb_url"}.get(kind)
-    url = request.getfixturevalue(fixture) if fixture else f"sqlite:///{tmp_path}/jobs.db"
+@pytest.fixture(params=["postgres", "sqlite", "mariadb"])
+def url(request, tmp_path):
+    """The URL of an empty database."""
+    if request.param == "mariadb":
+        with database_on(request.getfixturevalue("mariadb_server"), "character set utf8mb4") as url:
+            yield url
+    else:
+        yield (
+            request.getfixturevalue("empty_store_url")
+            if request.param == "postgres"
+            else f"sqlite:///{tmp_path}/jobs.db"
+        )
 
-    def old(step):
-        done = forks.run([str(old_release / ".venv" / "bin" / "python"), moved_facts.__file__, step, url])
-        assert done.returncode == 0, done.stderr
-        return json.loads(done.stdout)
 
+def run_step(release, script, url, step):
+    done = forks.run([str(release / ".venv" / "bin" / "python"), script.__file__, step, url])
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)
+
+
+def all_rows(store):
+    engine = store.engine("test", 1)
+    with engine.connect() as db:
+        prefix = "rota." if db.dialect.name == "postgresql" else ""
+        tables = [prefix + name for name in sa.inspect(db).get_table_names(prefix[:-1] or None)]
+        rows = {(table, repr(row)) for table in tables for row in db.exec_driver_sql(f"select * from {table}")}
+    engine.dispose()
+    return rows
+
+
+def test_a_client_of_the_previous_release_fails_and_stores_nothing(previous_release, url):
+    run_step(previous_release, old_client, url, "fill")
+    with Client.open(url) as client:
+        client.store.migrate()
+        before = all_rows(client.store)
+        assert run_step(previous_release, old_client, url, "write") == []
+        assert all_rows(client.store) == before
+
+
+def test_each_fact_moves_to_its_own_place(old_release, url):
+    old = partial(run_step, old_release, moved_facts, url)
     ids = old("fill")
     with Client.open(url) as client:
         with pytest.raises(Refused, match=r"these processes are live: scheduler .* worker "):

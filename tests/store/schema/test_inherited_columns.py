@@ -34,7 +34,7 @@ def test_the_tables_of_postgres_have_the_listed_columns(store_url):
     with psycopg.connect(store_url) as db:
         job, run, dead, history = (dict(db.execute(query, [name])) for name in ("job", "run", "dead", "history"))
     for table, listed in ((run, INHERITED), (dead, INHERITED), (history, INHERITED_BY_HISTORY)):
-        assert (job.keys() & table.keys()) - NOT_COPIED == {*listed, "key_order"}, REMEDY
+        assert (job.keys() & table.keys()) - NOT_COPIED == {*listed, "json_order"}, REMEDY
         assert {(name, kind[name]) for name in listed for kind in (job, table)} <= INHERITED.items()
     assert dead.keys() == {*fragments.DEAD_COLUMNS, "died_at", "reason", "errors"}
     assert history.keys() == {
@@ -55,7 +55,7 @@ def test_the_tables_of_the_sql_store_have_the_listed_columns():
 def test_both_stores_have_the_same_columns_for_a_job(store_url):
     with psycopg.connect(store_url) as db:
         postgres = {column.name for column in db.execute("select * from rota.job").description}
-    assert postgres ^ {*tables.job.c.keys()} == {"part", "recurring", "key_order"}, REMEDY
+    assert postgres ^ {*tables.job.c.keys()} == {"part", "is_schedule", "json_order"}, REMEDY
 
 
 def test_the_types_of_rows_have_the_listed_columns():

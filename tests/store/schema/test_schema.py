@@ -1,4 +1,4 @@
-"""`schema.sql` describes the schema that the migrations create."""
+"""`schema.sql` describes the schema that the migrations up to its version create."""
 
 import re
 from pathlib import Path
@@ -6,7 +6,8 @@ from pathlib import Path
 import psycopg
 import pytest
 from rota.sched.store import postgres, table_names
-from rota.sched.store.postgres.migrate import functions, upgrade
+from rota.sched.store.postgres import versions
+from rota.sched.store.postgres.migrate import functions, migrations, upgrade
 from rota.sched.store.postgres.search_path import OWN_TABLES
 from rota.sched.store.sql.tables import metadata
 
@@ -21,7 +22,9 @@ SCHEMA = Path(postgres.__file__).with_name("schema.sql").read_text()
 def loaded(make_database):
     url = make_database(migrated=False)
     with psycopg.connect(url) as db:
-        db.execute(SCHEMA + "".join(functions(())))
+        db.execute(SCHEMA)
+        ((version,),) = db.execute(versions.VERSION)
+        db.execute("".join([*migrations(version, versions.LATEST), *functions(())]))
     return url
 
 
@@ -29,7 +32,7 @@ def test_the_readable_schema_equals_the_migrated_one(loaded, empty_store_url):
     upgrade(empty_store_url.replace("postgresql://", "postgresql+psycopg://"))
     described, migrated = catalog(loaded), catalog(empty_store_url)
     assert {kind for kind, _ in migrated} > CATALOG.keys()
-    assert described == migrated, "repeat your migration's change in sched/store/postgres/schema.sql"
+    assert described == migrated
 
 
 def test_doctor_takes_none_of_rotas_tables_for_one_of_the_user(store_url):

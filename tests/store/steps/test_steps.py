@@ -392,7 +392,9 @@ def test_steps_and_signals_leave_with_the_history_but_not_before(shop):
 
 @on(POSTGRES)
 def test_the_limits_in_sql_are_those_in_python(shop):
-    (source,) = shop.place.sql("select string_agg(prosrc, ' ') from pg_proc where proname in ('signal', 'add_signal')")
+    (source,) = shop.place.sql(
+        "select string_agg(prosrc, ' ') from pg_proc where proname in ('signal', 'store_signal')"
+    )
     assert f">= {rules.MOST_SIGNALS} then" in source
     assert f"> {rules.VALUE_LIMIT} then" in source
 

@@ -126,7 +126,7 @@ def test_a_call_without_dicts_stores_no_order(shop):
     def mail(subject: str, to: str, copies: list[str]): ...
 
     shop.client.submit(mail.call("hi", "ann", []))
-    assert shop.place.sql("select count(key_order) from rota.job")[0] == 0
+    assert shop.place.sql("select count(json_order) from rota.job")[0] == 0
 
 
 @on("postgres")

@@ -61,7 +61,7 @@ def test_a_row_from_sql_equals_a_row_from_the_client(client, db, house, when, mo
         keys = [rows.execute("select * from rota.key where job_id = %s", [job]).fetchone() for job in ids]
     for job, key in zip(jobs, keys, strict=True):
         assert job.pop("part") == job.pop("id").int % 64
-        del key["job_id"], key["key"], job["key_order"]  # the function takes jsonb, which has no order
+        del key["job_id"], key["key"], job["json_order"]  # the function takes jsonb, which has no order
         created_at = job.pop("created_at")
         for row, column in (job, "next_run_at"), (job, "scheduled_for"), (key, "until"):
             if row[column] != NINE:

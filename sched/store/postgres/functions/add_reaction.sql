@@ -4,7 +4,7 @@ language plpgsql as $$
 declare
   moment constant timestamptz := clock_timestamp();
 begin
-  insert into rota.job (id, part, queue, handler, tenant, next_run_at, scheduled_for, created_at, args, policy, key_order)
+  insert into rota.job (id, part, queue, handler, tenant, next_run_at, scheduled_for, created_at, args, policy, json_order)
   values (job, get_byte(uuid_send(job), 15) & 63, target ->> 'queue', target ->> 'handler', facts ->> 'tenant', moment, moment, moment,
     jsonb_build_object(target ->> 'parameter', facts),
     jsonb_strip_nulls(own_policy) || coalesce((select jsonb_object_agg(e.key, e.value) from jsonb_each(its_policy) e where e.key in ('meta', 'trace')), '{}'),

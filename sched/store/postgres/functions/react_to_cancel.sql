@@ -40,7 +40,7 @@ begin
     former.policy,
     jsonb_build_object('clean_up', true, 'after_cancel', true, 'dead', former.reported_death, 'dead_handler', former.reported_handler,
       'after_alert', former.policy -> 'after_alert'),
-    new.key_order);
+    new.json_order);
   perform rota.notify_at_commit(concat('@j ', extract(epoch from new.ended_at), ' ', target ->> 'queue'));  -- this may be a user's transaction
   return null;
 end $$;

@@ -32,7 +32,7 @@ begin
         || jsonb_strip_nulls(jsonb_build_object('log', error -> 'log')),
       new.policy,
       jsonb_build_object('dead', concat(new.job_id, '@', tick), 'dead_handler', new.handler, 'after_alert', nullif(target = alert, false)),
-      new.key_order);
+      new.json_order);
   end loop;
   perform pg_notify('rota_wake', floor(extract(epoch from moment))::bigint::text);
   return null;

@@ -16,7 +16,7 @@ begin
     raise exception using errcode = 'invalid_parameter_value', message = concat('the value of signal ', quote_literal(name), ' has ',
       octet_length(value::text), ' bytes, the limit is 1048576: send a reference to the data');
   end if;
-  verdict := rota.add_signal(job, scheduled_for, name, coalesce(value, 'null'), coalesce(key, gen_random_uuid()::text), session_user);
+  verdict := rota.store_signal(job, scheduled_for, name, coalesce(value, 'null'), coalesce(key, gen_random_uuid()::text), session_user);
   if verdict in ('sent', 'duplicate') then
     return verdict = 'sent';
   end if;

@@ -48,13 +48,13 @@ begin
 
   select k.job_id into former from rota.key k where k.scope = '' and k.key = key and k.until > 'epoch';
   if exists (select from rota.job j where j.id = former union all select from rota.run r where r.job_id = former) then
-    verdict := rota.add_signal(former, null, signal, given, own_key, session_user, request);
+    verdict := rota.store_signal(former, null, signal, given, own_key, session_user, request);
   end if;
   if verdict = 'ended' then
     insert into rota.former_key select k.job_id, k.scope, k.key, k.request from rota.key k
     where k.scope = '' and k.key = key and exists (select from rota.dead d where d.job_id = former) on conflict do nothing;
     update rota.key k set job_id = job, request = hash, until = clock_timestamp() + interval '604800 s' where k.scope = '' and k.key = key;
-    verdict := rota.add_signal(job, null, signal, given, own_key, session_user, request, true);
+    verdict := rota.store_signal(job, null, signal, given, own_key, session_user, request, true);
     -- These keep their place before the new signal. A scheduler decides about those of a job that has not succeeded.
     update rota.signal g set job_id = job, founder = false where g.job_id = former and g.follows and g.taken_by is null and g.key <> own_key
       and exists (select from rota.history h where h.job_id = former and h.outcome = 'succeeded');

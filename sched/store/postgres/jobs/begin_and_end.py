@@ -63,7 +63,7 @@ _KEY = f"r.job_id::text, {tick('r.scheduled_for')}"
 _REFS = "unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(dispatches)s::bigint[])"
 
 _COPY = """case when num_nonnulls(r.lineage, r.backfill, r.checkpoint) > 0 then (
-  select array[c.value::text, c.key_order] from rota.run_checkpoint c where c.job_id = r.job_id and c.scheduled_for = r.scheduled_for) end"""
+  select array[c.value::text, c.json_order] from rota.run_checkpoint c where c.job_id = r.job_id and c.scheduled_for = r.scheduled_for) end"""
 """The copy of a run's checkpoint, with the order of its keys. It outlasts a redrive."""
 _HAS = """case when num_nonnulls(r.errors, r.lineage, r.backfill) > 0
   then (select 1 from rota.{} s where s.job_id = r.job_id and s.scheduled_for = r.scheduled_for limit 1) end is not null"""
@@ -118,7 +118,7 @@ took as (
     begun_at = clock_timestamp(), retry_at = null, ready_at = null, unknown_since = null
   from me cross join {_REFS} with ordinality x(id, tick, dispatch, n)
   where {_MAY_BEGIN} and (%(counted)s or not {_PACED}) and not {_SUSPECT} and not {_LARGE}
-  returning x.n, {", ".join(_BEGUN[name] for name in Begun._fields[1:])}, {_COPY}, r.key_order
+  returning x.n, {", ".join(_BEGUN[name] for name in Begun._fields[1:])}, {_COPY}, r.json_order
 )
 select me.id, took.* from me left join took on true
 """
@@ -252,15 +252,15 @@ with kept as (
   from {_REPORTS} where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running' and {DURABLE} returning x.*
 ),
 copied as (
-  insert into rota.run_checkpoint (job_id, scheduled_for, value, key_order) select id, tick, value, key_order from kept
-  on conflict (job_id, scheduled_for) do update set value = excluded.value, key_order = excluded.key_order
+  insert into rota.run_checkpoint (job_id, scheduled_for, value, json_order) select id, tick, value, json_order from kept
+  on conflict (job_id, scheduled_for) do update set value = excluded.value, json_order = excluded.json_order
 )
 select n, null from kept
 """
 
 
 _REPORTS = """unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(results)s::jsonb[], %(orders)s::text[])
-  with ordinality x(id, tick, xfence, value, key_order, n)"""
+  with ordinality x(id, tick, xfence, value, json_order, n)"""
 REPORT = f"""
 with valid as (select x.* from {_REPORTS} join rota.run r on {SAME_RUN} and r.fence = x.xfence and r.state = 'running'),
 kept as (

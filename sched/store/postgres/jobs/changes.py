@@ -109,7 +109,7 @@ from gone returning 1
 LOCK = f"""
 select zone_data, handler, queue, tenant, args, schedule, {whole_policy("job", job=True)},
   name, version, coalesce(changes, '[]'), created_at,
-  scheduled_for, next_run_at, paused, paused_by, runs_left, missed, paused_reason, ahead, runs, key_order
+  scheduled_for, next_run_at, paused, paused_by, runs_left, missed, paused_reason, ahead, runs, json_order
 from rota.job where id = %(id)s and {may("job")} for update
 """
 
@@ -122,7 +122,7 @@ select clock_timestamp(), count(*)::int from rota.run where job_id = %(id)s
 # now at the earliest.
 REDEFINE = """
 update rota.job set queue = %(queue)s, args = %(args)s::jsonb, schedule = %(schedule)s, policy = %(policy)s, version = %(version)s,
-  key_order = %(key_order)s, request = case when name is not null then %(request)s end, scheduled_for = %(scheduled_for)s,
+  json_order = %(json_order)s, request = case when name is not null then %(request)s end, scheduled_for = %(scheduled_for)s,
   next_run_at = greatest(%(next_run_at)s, case when queue <> %(queue)s then clock_timestamp() end),
   zone_data = %(zone_data)s, runs = %(runs)s, runs_left = %(runs_left)s, held = false, paused = paused and paused_by is not null,
   paused_reason = case when paused_by is not null then paused_reason end
@@ -224,7 +224,7 @@ def redefine(job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
     yield Query(ADD_QUEUES, [[columns["queue"]]])
     as_json = {name: columns[name] and Jsonb(columns[name]) for name in ("schedule", "policy")}
     order = job_order(columns["args"], stored_field(columns["policy"], "meta"))
-    yield Query(REDEFINE, {"id": job_id, **columns, **as_json, "key_order": order, "args": for_jsonb(columns["args"])})
+    yield Query(REDEFINE, {"id": job_id, **columns, **as_json, "json_order": order, "args": for_jsonb(columns["args"])})
 
 
 def add_run(job_id: str, at: datetime) -> Steps[None]:

@@ -38,7 +38,7 @@ where r.job_id = %(id)s and r.scheduled_for = x.tick
 """
 
 INHERIT = """
-update rota.run r set queue = j.queue, args = j.args, policy = j.policy, key_order = j.key_order,
+update rota.run r set queue = j.queue, args = j.args, policy = j.policy, json_order = j.json_order,
   expires_at = r.due_at + make_interval(secs => (j.policy ->> 'expires')::float8)
 from rota.job j where j.id = %(id)s and r.job_id = %(id)s and r.scheduled_for = any(%(ticks)s::timestamptz[])
 """

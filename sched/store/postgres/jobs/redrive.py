@@ -78,9 +78,9 @@ _POLICY = """case when k.policy ? 'expires' and (
     and coalesce(s.ended_at, s.until) is not null and not starts_with(s.step_name, ' timer ') limit 1
 ) then nullif(k.policy - 'expires', '{}') else k.policy end"""
 """The policy of the redriven run `k`, as in `Run.redriven`."""
-_ORDER_OF_KEYS = "case when %(orders)s::text[] is null then k.key_order else (%(orders)s::text[])[k.n] end"
+_ORDER_OF_KEYS = "case when %(orders)s::text[] is null then k.json_order else (%(orders)s::text[])[k.n] end"
 OLD_VALUES = """
-select d.args::text, d.policy::text, d.key_order from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) with ordinality x(id, tick, n)
+select d.args::text, d.policy::text, d.json_order from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) with ordinality x(id, tick, n)
 left join rota.dead d on d.job_id = x.id and d.scheduled_for = x.tick order by x.n
 """
 
@@ -95,7 +95,7 @@ start as materialized (
 again as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN}, errors,
     lineage, due_at, claimed_at, ready_at, expires_at, catchup, missed, backfill, limits)
-  select k.job_id, k.scheduled_for, k.part, 'waiting', 0, {columns(COPIED, "k", key_order=_ORDER_OF_KEYS, args="coalesce(%(args)s::jsonb, k.args || %(arg)s::jsonb, k.args)", policy="t.policy")}, k.errors,
+  select k.job_id, k.scheduled_for, k.part, 'waiting', 0, {columns(COPIED, "k", json_order=_ORDER_OF_KEYS, args="coalesce(%(args)s::jsonb, k.args || %(arg)s::jsonb, k.args)", policy="t.policy")}, k.errors,
     coalesce(k.lineage, '[]') || (
       jsonb_build_object('at', {tick("clock_timestamp()")}, 'by', %(by)s::text, 'died_at', {tick("k.died_at")},
         'reason', k.reason, 'attempts', k.attempt)

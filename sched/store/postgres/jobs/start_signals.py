@@ -106,6 +106,6 @@ def lock_unbegun(job_id: str) -> Steps[Unbegun | None]:
 def rewrite(job_id: str, at: str | None, args: str, policy: str | None) -> Steps[None]:
     table, column = ("job", "id") if at is None else ("run", "job_id")
     yield Query(
-        f"update rota.{table} set args = %s::jsonb, policy = %s::jsonb, key_order = %s where {column} = %s",
+        f"update rota.{table} set args = %s::jsonb, policy = %s::jsonb, json_order = %s where {column} = %s",
         [for_jsonb(args), policy, job_order(args, json.loads(policy or "{}").get("meta")), job_id],
     )

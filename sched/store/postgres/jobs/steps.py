@@ -144,7 +144,7 @@ TAKE_SIGNAL = f"""
 update rota.signal set taken_by = %(step_name)s where job_id = %(id)s and key = (
   select key from rota.signal g where {_UNREAD} and signal_name = any(%(signals)s) and sent_at <= %(until)s
   order by sent_at, key limit 1)
-returning signal_name, value::text, key_order
+returning signal_name, value::text, json_order
 """
 REQUESTS_OF = f"""
 select s.job_id::text, {tick("s.scheduled_for")}, s.step_name, {tick("s.begun_at")}, {tick("s.until")},
@@ -173,7 +173,7 @@ def _latest(table: str, names: str, large: str, where: str, order: str) -> str:
 _OF_TICKS = "scheduled_for = any(%(ticks)s::timestamptz[])"
 LATEST_STEPS = _latest("step", STEP_COLUMNS, "result", f"and {_OF_TICKS}", "ended_at is null, scheduled_for, number")
 LATEST_SIGNALS = _latest(
-    "signal", f"{SIGNAL_COLUMNS} key_order", "value", f"and (scheduled_for is null or {_OF_TICKS})", "sent_at"
+    "signal", f"{SIGNAL_COLUMNS} json_order", "value", f"and (scheduled_for is null or {_OF_TICKS})", "sent_at"
 )
 
 _KEPT = """coalesce((select true from rota.run r where r.job_id = k.job_id and {0} limit 1),
@@ -269,7 +269,7 @@ def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
 
 
 def add_signal(job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdict]:
-    add = "select rota.add_signal(%s::uuid, %s::timestamptz, %s, %s::jsonb, %s, %s, %s, %s, %s)"
+    add = "select rota.store_signal(%s::uuid, %s::timestamptz, %s, %s::jsonb, %s, %s, %s, %s, %s)"
     return first_value(add, [job_id, tick, *signal, order_of(signal.value)])
 
 

@@ -45,7 +45,7 @@ lazy from rota.sched.store.common.upsert import upsert
 lazy from rota.sched.store.postgres.jobs.base import Base
 lazy from rota.sched.store.postgres.jobs.changes import wake_at_commit
 
-_STORED = {**SUBMITTED, "key_order": "text"}
+_STORED = {**SUBMITTED, "json_order": "text"}
 _PLAIN = {"id": "uuid", **_STORED, "tick": "timestamptz", "delay": "float8"}
 _KEYED = {"scope": "text", "key": "text", "request": "text"}
 _RECURRING = {"schedule": "jsonb", "name": "text", "due": "timestamptz", "zone_data": "text", "request": "text"}
@@ -56,7 +56,7 @@ _WRITTEN: dict[str, Callable[[Any], object]] = {
     **dict.fromkeys(("queue", "handler", "scope", "request"), quoted),
     "args": lambda texts: quoted([for_jsonb(text) for text in texts]),
     "policy": lambda policies: quoted_or_null([_dumps(each.to_json()) if each else None for each in policies]),
-    **dict.fromkeys(("key", "order_key", "key_order"), quoted_or_null),
+    **dict.fromkeys(("key", "order_key", "json_order"), quoted_or_null),
 }
 """For some columns, functions that format an array parameter faster than the driver does."""
 INSERT = f"insert into rota.job (id, part, next_run_at, scheduled_for, {columns(_STORED)}, created_at"
@@ -135,11 +135,11 @@ def alike_text(given: tuple[str, ...], *, many: bool, always_wake: bool) -> str:
     if many:
         values |= {"id": "i.id", "args": "i.args::jsonb"}
     orders = ""
-    if many and "key_order" in given:
-        values["key_order"], orders = "i.key_order", ", (select %(key_order)s::text[])"
+    if many and "json_order" in given:
+        values["json_order"], orders = "i.json_order", ", (select %(json_order)s::text[])"
     # The subqueries hide the lengths of the arrays from the planner, as in `submit_text`.
     rows = f"""from unnest((select %(id)s::uuid[]), (select string_to_array(%(args)s, chr({ord(_BETWEEN)}))){orders})
-  i(id, args{orders and ", key_order"})"""
+  i(id, args{orders and ", json_order"})"""
     insert = f"""{INSERT})
 select {values["id"]}, {_PART.format(values["id"])}, {_times(values["tick"], values["delay"])},
   {columns(_STORED, **values)}, clock_timestamp()
@@ -341,7 +341,7 @@ def _store_alike(jobs: Sequence[NewJob], *, always_wake: bool) -> Steps[list[str
     params["id"] = text_array([each.id for each in jobs]) if many else job.id
     params["args"] = _BETWEEN.join([for_jsonb(each.args) for each in jobs])
     if any(orders := _orders(jobs)):
-        params["key_order"] = quoted_or_null(orders) if many else orders[0]
+        params["json_order"] = quoted_or_null(orders) if many else orders[0]
     if policy := params.pop("policy"):
         params["policy"] = Jsonb(policy.to_json())
     _, at, delay, *_ = _timing(job, None)
@@ -381,7 +381,7 @@ def _arrays(jobs: Sequence[NewJob], names: Collection[str], now: datetime | None
     """The array parameters for these columns of the jobs."""
     values: dict[str, Sequence[Any]] = dict(zip(NewJob._fields, zip(*jobs, strict=True), strict=True))
     values.update(zip(_TIMING, zip(*[_timing(job, now) for job in jobs], strict=True), strict=True))
-    values["key_order"] = _orders(jobs) if "key_order" in names else ()
+    values["json_order"] = _orders(jobs) if "json_order" in names else ()
     return {name: _WRITTEN.get(name, sparse)(values[name]) for name in names}
 
 

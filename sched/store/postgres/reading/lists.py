@@ -149,7 +149,7 @@ _EXPRESSIONS = {
     "limits": "limits::jsonb",
     "progress": "(select report from rota.run_progress p where p.fence = x.fence)",
     "checkpoint_order": """case when checkpoint is not null then
-        (select c.key_order from rota.run_checkpoint c where c.job_id = x.job_id and c.scheduled_for = x.scheduled_for) end""",
+        (select c.json_order from rota.run_checkpoint c where c.job_id = x.job_id and c.scheduled_for = x.scheduled_for) end""",
     "woken": f"({SHOWN_STATE}) = 'sleeping' and retry_at <= clock_timestamp()",
     "late_result": f"case when result = '{NO_RESULT}' then 'lost' end",
     "redrives": "case jsonb_typeof(lineage) when 'array' then jsonb_array_length(lineage) else 0 end",
@@ -370,7 +370,7 @@ def past_days(*, sizes: bool = False) -> Steps[list[Row]]:
 def _read(columns: Mapping[str, str], rest: str, params: Mapping[str, Any] | None = None) -> Steps[list[Row]]:
     rows = yield Query(f"select {', '.join(columns.values())} from {rest}", params)
     found = [dict(zip(columns, row, strict=True)) for row in rows]
-    for row in found if "key_order" in columns else ():
+    for row in found if "json_order" in columns else ():
         row_in_order(row)
     return found
 
@@ -453,7 +453,7 @@ def _columns(kind: RowKind, *, whole: bool = False) -> dict[str, str]:
     if kind == "run":
         special |= {name: f"coalesce({name}, {NOTED.format('x', name)})" for name in ("paused_by", "paused_reason")}
         special["paused_at"] = tick(f"coalesce(paused_at, {NOTED.format('x', 'paused_at')})")
-    names = [*COLUMNS[kind].split(), "key_order"]
+    names = [*COLUMNS[kind].split(), "json_order"]
     names += [f"{name}_order" for name in ("result", "checkpoint") if name in names]
     return {name: special.get(name, tick(name) if name.endswith("_at") else name) for name in names}
 

@@ -1,6 +1,6 @@
 -- Stores a signal, and returns a `Verdict` of sched/model/steps.py. One statement reads all tables, because a job moves
 -- between them.
-create or replace function rota.add_signal(job uuid, tick timestamptz, name text, given jsonb, own_key text, sender text,
+create or replace function rota.store_signal(job uuid, tick timestamptz, name text, given jsonb, own_key text, sender text,
   its_start text default null, is_founder boolean default false, its_order text default null) returns text language plpgsql as $$
 declare
   verdict text;
@@ -8,7 +8,7 @@ begin
   loop
     select case
       when g.key is not null then
-        case when (g.signal_name, g.value) = (add_signal.name, given) and coalesce(g.scheduled_for = tick, true) then 'duplicate' else 'conflict' end
+        case when (g.signal_name, g.value) = (store_signal.name, given) and coalesce(g.scheduled_for = tick, true) then 'duplicate' else 'conflict' end
       when tick is null and (j.schedule is not null or r.n > 1) then 'schedule'
       when r.n = 0 and (tick is not null or j.id is null) then
         case when exists (select from rota.history h where h.job_id = job and coalesce(h.scheduled_for = tick, true)) then 'ended' else 'unknown' end
@@ -22,12 +22,12 @@ begin
     if verdict is not null then
       return verdict;
     end if;
-    insert into rota.signal (job_id, key, scheduled_for, signal_name, value, sent_by, start, follows, founder, key_order)
-    values (job, own_key, tick, add_signal.name, given, sender, its_start, its_start is not null, is_founder, its_order) on conflict do nothing;
+    insert into rota.signal (job_id, key, scheduled_for, signal_name, value, sent_by, start, follows, founder, json_order)
+    values (job, own_key, tick, store_signal.name, given, sender, its_start, its_start is not null, is_founder, its_order) on conflict do nothing;
     if found then
       return 'sent';
     end if;
   end loop;
 end $$;
 
-grant execute on function rota.add_signal to public;
+grant execute on function rota.store_signal to public;
