@@ -76,6 +76,7 @@ def test_the_store_of_a_release_migrates_and_its_jobs_run(restored, broker_url, 
         assert client.submit(echo.call(value=TEXT), at(FAR), key="far").duplicate
         assert client.get("nightly").job["next_run_at"] == "2028-02-29T01:30:00.000000Z"
         assert (client.get("paused").job["paused_reason"], client.get("dead").dead[0]["tenant"]) == ("wait", "acme")
+        client.retry("retrying")  # before a scheduler can start it: its delay may be over by now
 
         output = stack.enter_context(log.open("ab"))
         for words in (["scheduler"], ["worker", "dumped_app:app", "--queue", "dumped", "--queue", "idle"]):
@@ -86,7 +87,6 @@ def test_the_store_of_a_release_migrates_and_its_jobs_run(restored, broker_url, 
         client.resume("paused")
         for key in ("far", "paused"):
             client.update(key, after(0))
-        client.retry("retrying")
         results = {"far": TEXT, "dead": "mended", "retrying": 3, "running": "free", "paused": "paused"}
         results["queued"] = "queued"
         if release >= "0.3.0":
