@@ -11,7 +11,7 @@ from psycopg.types.json import Jsonb
 from rota.sched.base.ids import RunKey
 from rota.sched.model.children import ChildCall
 from rota.sched.model.limits import JOB
-from rota.sched.model.steps import EARLIER, KEPT_KEYS, SHOWN, SHOWN_BYTES, NewSignal, Step, Verdict, marks
+from rota.sched.model.steps import EARLIER, KEPT_KEYS, SHOWN, SHOWN_BYTES, NewSignal, Step, Verdict
 from rota.sched.store.postgres.fragments import (
     ASLEEP,
     DURABLE,
@@ -126,10 +126,7 @@ values (%(id)s, %(tick)s, {", ".join(f"%({name})s" for name in Step._fields)})
 on conflict (job_id, scheduled_for, step_name) do update
 set {", ".join(f"{name} = excluded.{name}" for name in Step._fields[1:])}
 """
-# A run that has called children no longer expires, because it would leave them behind.
-MARK_OUTCOMES = (
-    f"""update rota.run set expires_at = null, policy = coalesce(policy, '{{}}') || %(marks)s where {_OF_RUN}"""
-)
+CLEAR_EXPIRY = f"update rota.run set expires_at = null where {_OF_RUN}"
 _UNREAD = _OPEN_SIGNAL.format("%(id)s", "%(tick)s")
 _SENT_TO = "g.job_id = %(id)s and coalesce(g.scheduled_for = %(tick)s, true)"
 FIRST_SIGNALS = f"""
@@ -151,7 +148,7 @@ TAKE_SIGNAL = f"""
 update rota.signal set taken_by = %(step_name)s where job_id = %(id)s and key = (
   select key from rota.signal g where {_UNREAD} and signal_name = any(%(signals)s) and sent_at <= %(until)s
   order by sent_at, key limit 1)
-returning signal_name, value::text, key_order
+returning signal_name, value::text, json_order
 """
 REQUESTS_OF = f"""
 select s.job_id::text, {tick("s.scheduled_for")}, s.step_name, {tick("s.begun_at")}, {tick("s.until")},
@@ -180,7 +177,7 @@ def _latest(table: str, names: str, large: str, where: str, order: str) -> str:
 _OF_TICKS = "scheduled_for = any(%(ticks)s::timestamptz[])"
 LATEST_STEPS = _latest("step", STEP_COLUMNS, "result", f"and {_OF_TICKS}", "ended_at is null, scheduled_for, number")
 LATEST_SIGNALS = _latest(
-    "signal", f"{SIGNAL_COLUMNS} key_order", "value", f"and (scheduled_for is null or {_OF_TICKS})", "sent_at"
+    "signal", f"{SIGNAL_COLUMNS} json_order", "value", f"and (scheduled_for is null or {_OF_TICKS})", "sent_at"
 )
 
 _KEPT = """coalesce((select true from rota.run r where r.job_id = k.job_id and {0} limit 1),
@@ -262,8 +259,8 @@ def wake_callers(ids: Sequence[str]) -> Steps[None]:
     yield Query(WAKE_CALLERS, [text_array(ids)])
 
 
-def mark_outcomes(key: RunKey, *, timers: bool = False) -> Steps[None]:
-    yield Query(MARK_OUTCOMES, {**_run(key), "marks": Jsonb(marks(timers=timers))})
+def clear_expiry(key: RunKey) -> Steps[None]:
+    yield Query(CLEAR_EXPIRY, _run(key))
 
 
 def first_signals(key: RunKey, most: int = 1, *, taken: bool = False) -> Steps[list[tuple[str, str]]]:
@@ -280,7 +277,7 @@ def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
 
 
 def add_signal(job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdict]:
-    add = "select rota.add_signal(%s::uuid, %s::timestamptz, %s, %s::jsonb, %s, %s, %s, %s, %s)"
+    add = "select rota.store_signal(%s::uuid, %s::timestamptz, %s, %s::jsonb, %s, %s, %s, %s, %s)"
     return first_value(add, [job_id, tick, *signal, order_of(signal.value)])
 
 
