@@ -207,6 +207,9 @@ def test_a_tick_with_cancel_other_stops_the_running_one_and_runs_when_it_has_end
     field.env |= {"ROTA_BEAT": "600", "ROTA_LEASE": "1800"}
     working(field)
     field.until("both to have joined", lambda: len(field.value(BEATS)) == 2)
+    field.until(
+        "the worker to report its schedules", lambda: field.value("select bool_or(stats <> '{}') from rota.member")
+    )
     joined = field.value(BEATS)
     with Client.open(field.store) as client:
         ref = client.submit(spans.call(key="long", seconds=600), every(2, overlap="cancel_other"))

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Sequence
 from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
 from rota.sched.model import waits
-from rota.sched.model.attempts import AFTER_COMMIT, KEPT, LOG, NO_RESULT, Death
+from rota.sched.model.attempts import AFTER_COMMIT, KEPT, LOG, Death
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.policy import TIES
 from rota.sched.model.states import SLEEPING, STATES, State, is_idle, is_pending, states_that
@@ -86,7 +86,7 @@ def columns(names: Iterable[str], of: str = "", /, **instead: str) -> str:
     return ", ".join(instead.get(name, f"{of}.{name}" if of else name) for name in names)
 
 
-COPIED, COPIED_TO_HISTORY = ((*names, "key_order") for names in (INHERITED, INHERITED_BY_HISTORY))
+COPIED, COPIED_TO_HISTORY = ((*names, "json_order") for names in (INHERITED, INHERITED_BY_HISTORY))
 """The inherited columns, with the one that only this store needs (`key_order.py`)."""
 JOB_TO_RUN = columns(COPIED)
 """The columns that a run copies from its job."""
@@ -311,11 +311,6 @@ CANCEL_NOTE = "!cancel "
 
 NEEDS_NOTE = "!needs "
 """The prefix of a notification that jobs have begun to wait for other jobs (`needs`). The waiting jobs' ids follow."""
-
-UNFINISHED = f"(h.result = '{NO_RESULT}' or h.goes_on)"
-"""SQL that is true if a worker of 0.6 has committed row `h` of history before its handler had ended. This release never does."""
-RESULT_MAY_COME = "(select m.state from rota.member m where m.id = owner) = 'live'"
-"""SQL that is true if the worker that wrote a row of history is live, and so can still add the handler's result."""
 
 
 def sleeps_past(at: str) -> str:

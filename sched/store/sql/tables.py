@@ -24,10 +24,7 @@ lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.access import Right
 
 VERSION = 6
-"""The version of the schema.
-
-Members refuse any other, so only a migration that has to stop older members changes it.
-"""
+"""The version of the schema. Members refuse any other, so the first migration of each release raises it."""
 
 metadata = sa.MetaData()
 
@@ -62,14 +59,14 @@ _TYPES = {
         sa.Integer(),
     ),
     **dict.fromkeys(
-        ("catchup", "cancel_requested", "paused", "recurring", "held", "regardless", "goes_on", "again", "own"),
+        ("catchup", "cancel_requested", "paused", "is_schedule", "held", "regardless", "again", "own"),
         sa.Boolean(),
     ),
     **dict.fromkeys(("lease_s", "keep_s", "pause_s"), sa.Float()),
     **dict.fromkeys(("expect", "began", "matters", "cost"), sa.Double()),
     **dict.fromkeys(("scope", "lease", "exchange"), sa.String(36)),
     **dict.fromkeys(("members_paused", "leaf", "release_on_dead", "died", "follows", "founder"), sa.Boolean()),
-    **dict.fromkeys(("tied", "timed_out"), sa.Boolean()),
+    "timed_out": sa.Boolean(),
     **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since", "after_tick"), sa.String(27)),
 }
 
@@ -136,14 +133,14 @@ def _except(names: Iterable[str], others: str) -> str:
     return " ".join(name for name in names if name not in others.split())
 
 
-_JOB_REQUIRED = "queue handler args scheduled_for next_run_at created_at recurring paused held version"
+_JOB_REQUIRED = "queue handler args scheduled_for next_run_at created_at is_schedule paused held version"
 job = _table(
     "job",
     "id",
     _JOB_REQUIRED,
     f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left zone_data ahead"
     " paused_by paused_reason paused_at members_paused changes needs missed runs",
-    sa.Index("rota_job_due", "queue", "recurring", "paused", "held", "next_run_at"),
+    sa.Index("rota_job_due", "queue", "is_schedule", "paused", "held", "next_run_at"),
     sa.UniqueConstraint("name", name="rota_job_name"),
     sa.CheckConstraint(f"needs is null or next_run_at = '{waits.NEEDS}'", "rota_job_waits_for_others"),
 )
@@ -153,7 +150,7 @@ job = _table(
 while a schedule waits for one of its runs to end.
 """
 
-_RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested goes_on"
+_RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested"
 run = _table(
     "run",
     "job_id scheduled_for",
@@ -163,7 +160,6 @@ run = _table(
     sa.Index("rota_run_state", "state", "ended_at"),
     sa.Index("rota_run_ended", "ended_at"),
     sa.Index("rota_run_held", "state", "limits", "due_at"),
-    sa.Index("rota_run_goes_on", "goes_on"),
 )
 """Live, dead and ended runs."""
 key = _table(
@@ -223,7 +219,7 @@ step = _table(
     "job_id scheduled_for step_name",
     "number begun_at checked_at",
     "ended_at result until signals signal_name turn after_turn call_of error attempts checkpoint call_id fingerprints "
-    "tied timed_out tasks",
+    "timed_out",
     sa.Index("rota_step_checked", "checked_at"),
     sa.Index("rota_step_call", "call_id"),
 )
@@ -256,7 +252,7 @@ order_place = _table(
 order_note = _numbered("order_note", "order_key")
 """`sched/store/postgres/schema.sql` explains `order_line`, `order_place` and `order_note`."""
 
-queue = _table("queue", "name", "paused cap", "paused_by paused_reason paused_at")
+queue = _table("queue", "queue", "paused cap", "paused_by paused_reason paused_at")
 handler = _table("handler", "name app", "queue args_schema options seen_at", "declarations")
 served = _table("served", "queue app", "seen_at")
 event = _table("event", "number", "type at queue", "job_id scheduled_for name handler tenant attempts reason")
@@ -305,8 +301,6 @@ HAS_TURN = sa.or_(
 MAY_OVERTAKE = run.c.limits.is_not(None) | run.c.order_key.is_not(None)
 """Whether a run can begin ahead of its message (`Store.earlier_runs`)."""
 LIVE_OR_DEAD = sa.or_(run.c.ended_at.is_(None), run.c.state == "dead")
-GOES_ON = (run.c.goes_on == sa.true()) & sa.exists().where(member.c.id == run.c.owner, member.c.state == "live")
-"""Whether a worker of 0.6 has completed a run whose handler is still running. This release never does."""
 
 
 def of_run(table: sa.Table, key: RunKey) -> sa.ColumnElement[bool]:

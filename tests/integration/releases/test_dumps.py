@@ -12,6 +12,7 @@ import pytest
 from rota import Client, after, at
 
 from tests import forks, previous
+from tests.catalog import CATALOG
 from tests.integration.releases.dumped_app import FAR, TEXT, TICKS, echo
 from tests.sql_servers import database_on
 from tests.waiting import BOUND, read_log, until
@@ -49,6 +50,18 @@ def test_each_release_has_a_dump():
     assert {name.partition("-")[0] for name in DUMPS} == previous.commits().keys()
 
 
+@pytest.mark.parametrize("restored", [name for name in DUMPS if name.endswith("postgres")], indirect=True)
+def test_the_store_of_a_release_gets_the_functions_and_triggers_of_a_new_one(restored, store_url):
+    def code(url):
+        with psycopg.connect(url) as db:
+            triggers = db.execute(f"{CATALOG['triggers']} and tgparentid = 0")
+            return {row[0] for row in db.execute(CATALOG["functions"])} | {*triggers}
+
+    with Client.open(restored) as client:
+        client.store.migrate()
+    assert code(restored) == code(store_url)
+
+
 @pytest.mark.parametrize("restored", DUMPS, indirect=True)
 def test_the_store_of_a_release_migrates_and_its_jobs_run(restored, broker_url, tmp_path, request):
     release, log = request.node.callspec.params["restored"][:5], tmp_path / "members.log"
@@ -63,6 +76,7 @@ def test_the_store_of_a_release_migrates_and_its_jobs_run(restored, broker_url, 
         assert client.submit(echo.call(value=TEXT), at(FAR), key="far").duplicate
         assert client.get("nightly").job["next_run_at"] == "2028-02-29T01:30:00.000000Z"
         assert (client.get("paused").job["paused_reason"], client.get("dead").dead[0]["tenant"]) == ("wait", "acme")
+        client.retry("retrying")  # before a scheduler can start it: its delay may be over by now
 
         output = stack.enter_context(log.open("ab"))
         for words in (["scheduler"], ["worker", "dumped_app:app", "--queue", "dumped", "--queue", "idle"]):
@@ -73,7 +87,6 @@ def test_the_store_of_a_release_migrates_and_its_jobs_run(restored, broker_url, 
         client.resume("paused")
         for key in ("far", "paused"):
             client.update(key, after(0))
-        client.retry("retrying")
         results = {"far": TEXT, "dead": "mended", "retrying": 3, "running": "free", "paused": "paused"}
         results["queued"] = "queued"
         if release >= "0.3.0":
