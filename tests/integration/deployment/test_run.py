@@ -257,7 +257,7 @@ def test_it_runs_the_tasks_of_a_celery_app_and_leaves_its_beat_to_rota_apply(sho
     shop.rota("apply", "tasks:app")
     (shop.logs / "tasks.py").write_text(TASKS.replace("app.conf.beat_schedule", "entries"))
     process = started(shop, "tasks:app", "--concurrency", "1")
-    assert shop.value("select name from rota.job") == "sum"
+    assert shop.value("select count(*) from rota.job where name = 'sum'") == 1
     shop.until("a tick", lambda: shop.value("select count(*) from rota.history where outcome = 'succeeded'"))
     stop(process)
     assert shop.value(LIVE) == 0

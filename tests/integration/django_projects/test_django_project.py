@@ -130,7 +130,7 @@ def test_the_tests_of_a_project_pass_and_leave_its_own_store_alone(empty):
     assert "\nOK" in empty.manage(
         "test", "--noinput", "django_till.checks", TILL_ROTA=json.dumps({"STORE": empty.store})
     )
-    assert empty.sql(f"select name from {'rota.' if empty.url else 'rota_'}queue") == []
+    assert empty.sql(f"select * from {'rota.' if empty.url else 'rota_'}queue") == []
 
 
 def test_a_store_of_its_own_gets_jobs_only_outside_transactions(tmp_path):
