@@ -17,6 +17,7 @@ from rota.sched.base import user_warnings
 from rota.sched.base.errors import NotMigrated, UsageError
 from rota.sched.member.lifecycle import enable_own_loggers, hide_environment
 from rota.sched.store import open_store
+from rota.sched.store.common import migration_progress
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.apps.load_app import load_app
 lazy from rota.sched.broker import open_broker, parked
@@ -80,7 +81,7 @@ def migrate(store: str | None, *, sql: bool) -> None:
         statements = opened.migration_sql()
         output.report({"sql": statements}, statements, write=sys.stdout.write)
     else:
-        with _moving_old_commands(opened, store):
+        with _moving_old_commands(opened, store), migration_progress.outlet.set(output.complain):
             version, url = opened.migrate(), opened.masked_url
         output.report({"store": url, "version": version}, f"{url} is at version {version}")
         if done := opened.keep_users_tables():

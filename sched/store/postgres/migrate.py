@@ -14,6 +14,7 @@ from psycopg import errors
 from rota.sched.base.errors import Unreachable
 from rota.sched.base.version import __version__
 from rota.sched.store.common.live_members import refuse_if_live
+from rota.sched.store.common.migration_progress import reported
 from rota.sched.store.postgres import versions
 from rota.sched.store.postgres.connections import engines
 from rota.sched.store.postgres.connections.forbid_commit import begin_lent
@@ -109,7 +110,8 @@ def migrations(start: str, end: str) -> Iterator[str]:
     """The scripts that take the tables from one version to another. An empty database has the version ""."""
     if not start:
         yield _BEGINNING
-    yield from (path.read_text("utf-8") for version, path in versions.MIGRATIONS.items() if start < version <= end)
+    numbers = [number for number in versions.MIGRATIONS if start < number <= end]
+    yield from (versions.MIGRATIONS[number].read_text("utf-8") for number in (reported(numbers) if start else numbers))
     yield f"update rota.migration set version_num = '{end}';\n"
 
 

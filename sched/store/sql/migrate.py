@@ -16,6 +16,7 @@ from rota.sched.base.durations import duration_text, rfc3339, shifted
 from rota.sched.base.errors import Unreachable
 from rota.sched.model.access import Right
 from rota.sched.store.common.live_members import refuse_if_live
+from rota.sched.store.common.migration_progress import reported
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import CLOCKS
 from rota.sched.store.transaction import Query, Steps
@@ -101,6 +102,10 @@ def missing_migrations(dialect: str) -> Steps[list[str]]:
     done = ""
     if (yield Query(sa.text(_HAS_TABLE[dialect]), {"name": t.migration.name})):
         ((done,),) = yield Query(sa.select(sa.func.coalesce(sa.func.max(t.migration.c.version_num), "")))
+    return _after(done)
+
+
+def _after(done: str) -> list[str]:
     return [number for n in range(int(LATEST)) if (number := f"{n + 1:04}") > done]
 
 
@@ -115,7 +120,8 @@ def run_migrations(connection: sa.Connection) -> None:
     config.set_main_option("script_location", str(Path(__file__).with_name("migrations")).replace("%", "%%"))
     config.set_main_option("path_separator", "os")
     with _ALEMBIC:
-        command.upgrade(config, "head")
+        for number in reported(_after(_value(connection, t.migration.c.version_num) or "")):
+            command.upgrade(config, number)
 
 
 def creation_sql(engine: sa.Engine) -> str:
