@@ -1,6 +1,7 @@
 """The store of each release migrates, and its jobs run. `dump.py` has written these stores."""
 
 import os
+import re
 import sqlite3
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -10,6 +11,8 @@ import psycopg
 import pymysql
 import pytest
 from rota import Client, after, at
+from rota.cli.main import app as command_line
+from typer.testing import CliRunner
 
 from tests import forks, previous
 from tests.catalog import CATALOG
@@ -102,3 +105,12 @@ def test_the_store_of_a_release_migrates_and_its_jobs_run(restored, broker_url, 
         if "0.3.0" <= release <= "0.6.0":  # only these have the policies
             runs = lambda name: {run["scheduled_for"] for run in client.runs(job=name, state="succeeded")}  # noqa: E731
             until(lambda: len(runs("buffer_all")) == TICKS and len(runs("buffer_one")) > 2, "the ticks")
+
+
+@pytest.mark.parametrize("restored", [each for each in DUMPS if each.startswith("0.7.0")], indirect=True)
+def test_the_command_names_each_migration_that_it_runs(restored):
+    first, again = (CliRunner().invoke(command_line, ["migrate", "--store", restored]).stderr for _ in range(2))
+    places = re.findall(r"running migration \d{4} \((\d+) of (\d+)\)", first)
+    assert len(places) > 1
+    assert places == [(str(n + 1), str(len(places))) for n in range(len(places))]
+    assert "running" not in again
