@@ -102,7 +102,7 @@ def reason(run: Row) -> str:  # noqa: PLR0911 - one for each kind
     if run.get("state") and "limits" in run and waits_for_resume(run):
         error = run["state"] == "retrying" and reason({"errors": run["errors"]})
         return f"its job is paused, after {error}" if error else "its job is paused"
-    if run.get("woken") or (run.get("ready_at") and awaited_text(run)):
+    if run.get("woken") or (run.get("state") and awaited_text(run)):
         return "its wait has ended" if run.get("woken") else f"it waits for {awaited_text(run)}"
     match run.get("errors"):
         case [*_, last] if is_sleep(last):

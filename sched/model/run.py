@@ -37,7 +37,7 @@ from rota.sched.model.limits.gates import JOB, only_alone
 from rota.sched.model.lost_messages import is_passed, queued_at
 from rota.sched.model.policy import from_columns
 from rota.sched.model.states import DRAINING, STATES, Outcome, State, is_idle, is_pending, lose
-from rota.sched.model.waits import waits_for
+from rota.sched.model.waits import WaitsFor
 lazy from rota.sched.model.limits import StoredLimit
 lazy from rota.sched.model.steps import Step
 
@@ -79,6 +79,7 @@ class Run(NamedTuple):
     dispatch: the number in the run's one valid message. 0 if it has none, or `backfill.GIVEN_TURN`.
     scheduler: the scheduler that assigned the dispatch number.
     ready_at: a scheduler publishes the run at this time, with a new dispatch number. None if no publish is planned.
+    waits_for: why the run has no message (`waits.py`). None if at most `ready_at` or `retry_at` holds it.
     fence, owner: the number that identifies the current or last attempt, and the worker of that attempt.
     losses: the number of workers that were lost while they executed the run.
     lineage: an entry for each redrive of the run.
@@ -138,6 +139,7 @@ class Run(NamedTuple):
     reported_death: str | None = None
     reported_handler: str | None = None
     order_key: str | None = None
+    waits_for: WaitsFor | None = None
 
     @property
     def key(self) -> RunKey:
@@ -190,19 +192,20 @@ class Run(NamedTuple):
     def dispatched(self, number: int, scheduler: int, now: str) -> Run:
         """A scheduler publishes the run. If the run was held, its claim counts from now."""
         claimed_at = now if self.state == "held" else self.claimed_at
-        again = self._replace(state="waiting", dispatch=number, scheduler=scheduler, dispatched_at=now)
+        again = self._replace(state="waiting", dispatch=number, scheduler=scheduler, dispatched_at=now, waits_for=None)
         return again._replace(fence=None, owner=None, retry_at=None, ready_at=None, claimed_at=claimed_at)
 
     def held(self, limits: str) -> Run:
         """The run waits until its limits have room."""
-        return self._replace(
-            state="held", limits=limits, dispatch=0, fence=None, owner=None, retry_at=None, ready_at=None
-        )
+        run = self._replace(state="held", waits_for="limit", limits=limits)
+        return run._replace(dispatch=0, fence=None, owner=None, retry_at=None, ready_at=None)
 
     def withdrawn(self, now: str) -> Run:
         """Invalidates the run's message. The run returns to the schedulers, and has to pass its limits again."""
         state = "waiting" if self.state == "held" else self.state
-        return self._replace(state=state, dispatch=0, ready_at=max(now, self.retry_at or now), limits=None)
+        return self._replace(
+            state=state, waits_for=None, dispatch=0, ready_at=max(now, self.retry_at or now), limits=None
+        )
 
     def hastened(self, now: str) -> Run:
         """A user ends the wait for a retry. The delayed message is no longer valid, and the run passes its limits again."""
@@ -321,7 +324,7 @@ class Run(NamedTuple):
         A sleeping run has its future wake-up time as its due time and claim time, so both are reset to its last begin.
         """
         run = self._replace(due_at=str(self.begun_at), claimed_at=self.begun_at) if self.asleep else self
-        return run._replace(state=outcome, reason=reason, ended_at=now, ready_at=None, retry_at=None)
+        return run._replace(state=outcome, reason=reason, ended_at=now, waits_for=None, ready_at=None, retry_at=None)
 
     def expired(self, now: str) -> Run:
         """The run ends, because it did not begin in time."""
@@ -402,7 +405,7 @@ class Run(NamedTuple):
         """
         if self.late(now):
             return "expire"
-        if not self.idle or self.ready_at is not None:
+        if not self.idle or self.ready_at or self.waits_for:
             return None
         live, confirmed, _ = members.get(self.scheduler or 0, Member())
         if live and self.dispatch > confirmed:
@@ -460,7 +463,7 @@ class Run(NamedTuple):
         retry, ready = self.retry_at, self.ready_at
         if retry and retry > failed > now:
             retry = ready = shifted(now, seconds_between(failed, retry))
-        elif ready and self.state == "waiting" and waits_for({"ready_at": ready}) != "turn":
+        elif ready and self.state == "waiting":
             ready = min(ready, now)
         sent = self.dispatched_at and min(self.dispatched_at, now)
         return self._replace(

@@ -16,12 +16,10 @@ from rota.sched.model.states import SLEEPING
 FOREVER = "9999-12-01T00:00:00.000000Z"
 """The end of a wait without a timeout. A run that sleeps in such a wait has it as its `retry_at`."""
 BEHIND = "9999-12-29T00:00:00.000000Z"
-"""The due time of a job that waits behind others with its order key. A redriven run has it as its `ready_at`."""
+"""The due time of a job that waits behind others with its order key."""
 NEEDS = "9999-12-30T00:00:00.000000Z"
 """The due time of a job that waits for other jobs."""
-HELD = "9999-12-31T00:00:00.000000Z"
-"""The `ready_at` of a run that a limit holds back on Postgres."""
-NEVER = HELD
+NEVER = "9999-12-31T00:00:00.000000Z"
 """The end of a limit's pause that lasts until a resume."""
 NO_QUEUE = ""
 """The queue in the `limits` of a run that the pause of its job holds (`limits/held.py`)."""
@@ -37,8 +35,7 @@ signal: a signal or the end of a child, without a timeout.
 nothing: it is running, or on its way to a worker, or a due run that the pause of its job holds.
 """
 DUE: dict[WaitsFor, str] = {"jobs": NEEDS, "turn": BEHIND}
-READY: dict[WaitsFor, str] = {"turn": BEHIND, "limit": HELD}
-"""The due time of a job that waits for each of these, and the `ready_at` of such a run."""
+"""The due time of a job that waits for each of these."""
 AWAITED: dict[WaitsFor, str] = {"jobs": "other jobs", "turn": "its turn"}
 """The words for each kind in DUE, as in `waits for its turn`."""
 WAITING: dict[WaitsFor, str] = {"turn": "behind an order key"}
@@ -51,7 +48,7 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
         needs = isinstance(row["policy"], dict) and "needs" in row["policy"]
         due = None if row["next_run_at"] == NEEDS else row["next_run_at"]  # without needs, it is the job's own time
         return "jobs" if needs else "limit" if row["held"] and not row.get("paused") else due_waits_for(due)
-    if row.get("ready_at") == BEHIND:
+    if row.get("waits_for") == "turn":
         return "turn"
     if row.get("state") in {SLEEPING, "retrying"}:
         return "signal" if row["retry_at"] == FOREVER else "time"
@@ -61,9 +58,14 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
     return "limit" if row.get("state") == "held" and NO_QUEUE not in (row.get("limits") or ())[:1] else "nothing"
 
 
+def is_unpublished(run: Mapping[str, Any]) -> bool:
+    """Whether a live run stays in the store until a scheduler publishes it."""
+    return bool(run.get("ready_at") or run.get("waits_for"))
+
+
 def is_just_redriven(run: Mapping[str, Any]) -> bool:
     """Whether a live run was redriven, and no scheduler has published it since."""
-    return bool(run.get("state") == "waiting" and run.get("ready_at") and run.get("lineage"))
+    return bool(run.get("state") == "waiting" and is_unpublished(run) and run.get("lineage"))
 
 
 def is_waiting(row: Mapping[str, Any]) -> bool:
@@ -72,7 +74,7 @@ def is_waiting(row: Mapping[str, Any]) -> bool:
 
 def with_waits_for(row: Mapping[str, Any]) -> dict[str, Any]:
     """The row of a job or live run as --json prints it."""
-    return {**row, "waits_for": row.get("waits_for") or waits_for(row)}
+    return {**row, "waits_for": waits_for(row) if "job_id" in row else row.get("waits_for") or waits_for(row)}
 
 
 def due_waits_for(due: str | None) -> WaitsFor:

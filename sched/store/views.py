@@ -44,7 +44,7 @@ COLUMNS: dict[RowKind, str] = {
     "run": "job_id scheduled_for state handler queue tenant submitter args attempt losses dispatch fence scheduler owner due_at"
     " claimed_at dispatched_at begun_at retry_at ready_at expires_at unknown_since policy progress checkpoint cancel_requested"
     " cancel_reason errors lineage redrives catchup missed backfill paused_by paused_reason paused_at limits order_key"
-    " woken",
+    " waits_for woken",
     "dead": f"{_PAST} died_at",
     "cause": "queue handler cause reason runs first_at last_at",
     "history": f"{_PAST} outcome ended_at result late_result",
@@ -94,10 +94,11 @@ class JobRow(TypedDict):
 
 
 class RunRow(TypedDict):
-    """A run, with its `state` and the fields of `rota runs --json` except `waits_for`. Times are RFC 3339 text in UTC.
+    """A run, with its `state` and the fields of `rota runs --json`. Times are RFC 3339 text in UTC.
 
     Only live runs have the fields from `dispatch` to `woken`. Dead runs have `reason` and `died_at`. Other ended runs have `reason`
     and the fields from `outcome` on. A sleeping run is `woken` once its wait has ended, until it resumes.
+    `waits_for` is None if the run waits at most for its `ready_at` or `retry_at`.
     """
 
     job_id: str
@@ -138,6 +139,7 @@ class RunRow(TypedDict):
     paused_reason: NotRequired[str | None]
     paused_at: NotRequired[str | None]
     limits: NotRequired[Any]
+    waits_for: NotRequired[str | None]
     woken: NotRequired[bool]
     reason: NotRequired[str | None]
     died_at: NotRequired[str]

@@ -118,7 +118,7 @@ select job_id::text || '@' || to_char(scheduled_for at time zone 'utc', 'YYYY-MM
 from rota.dead
 """
 ACTIVE = """
-select count(*)::int from rota.run where handler = %s and (state = 'running' or state = 'waiting' and ready_at is null)
+select count(*)::int from rota.run where handler = %s and (state = 'running' or state = 'waiting' and ready_at is null and waits_for is null)
 """
 FIXED = ("broken", "poison", "ordered")
 """Handlers that succeed when they are redriven with `fixed`."""

@@ -277,11 +277,7 @@ MUTATIONS = (
     Mutation(
         "ready-is-not-cleared",
         6,
-        (
-            Edit(
-                SCHEDULING, "ready_at = case when x.limits is not null then {HELD} end, dispatched_at", "dispatched_at"
-            ),
-        ),
+        (Edit(SCHEDULING, "retry_at = null, ready_at = null, waits_for", "retry_at = null, waits_for"),),
         (CONFORMANCE + "test_ready_runs_get_a_new_dispatch_number",),
     ),
     # Rule 8: dead letters.
@@ -814,7 +810,7 @@ MUTATIONS = (
         (
             Edit(
                 SCHEDULING,
-                "update rota.member m set wakes_at = case when %(asleep)s then {HELD} end",
+                "update rota.member m set wakes_at = case when %(asleep)s then timestamptz 'infinity' end",
                 "update rota.member m set wakes_at = null",
             ),
         ),
@@ -1599,7 +1595,7 @@ MUTATIONS = (
     Mutation(
         "order-redriven-job-does-not-wait",
         0,
-        (Edit(SQL_LINES, "values(ready_at=t.BEHIND, expires_at=None)", "values(expires_at=None)"),),
+        (Edit(SQL_LINES, 'values(waits_for="turn", ready_at=None, expires_at=None)', "values(expires_at=None)"),),
         (ON_SQLITE + "test_a_job_that_releases_its_key_at_its_death_is_redriven_to_the_end_of_the_line",),
     ),
     Mutation(

@@ -29,7 +29,7 @@ from rota.sched.model.lost_messages import LOST_AFTER, is_passed, queued_at
 from rota.sched.model.needs import OPEN
 from rota.sched.model.policy import stored_field
 from rota.sched.model.states import SUSPECT_LOSSES, State
-from rota.sched.model.waits import waits_for
+from rota.sched.model.waits import is_unpublished, waits_for
 lazy from rota.sched.store.status import StatusView
 lazy from rota.sched.store.views import Row
 
@@ -82,7 +82,7 @@ def expires_first(run: Row, at: str | None) -> bool:
 
 def is_stopped(run: Row, job: Row | None, status: StatusView) -> bool:
     """Whether a pause stops a run's next attempt."""
-    if waits_for_resume(run) or (run["ready_at"] and queue_of(run["queue"], status).get("paused")):
+    if waits_for_resume(run) or (is_unpublished(run) and queue_of(run["queue"], status).get("paused")):
         return True
     return bool(job and job["paused_by"] and job["paused_at"] and is_under_pause(run, job["paused_at"]))
 

@@ -141,10 +141,8 @@ IDLE, PENDING = state_that(is_idle), state_that(is_pending)
 SHOWN_STATE = f"case when {ASLEEP} then '{SLEEPING}' else state end"
 """SQL for the state of a live run in lists."""
 
-HELD = f"timestamptz '{waits.HELD}'"
-"""The `ready_at` of a held run. That column says when a scheduler publishes the run, and this time never comes."""
-NOT_HELD = f"ready_at is distinct from {HELD}"
-"""The condition of the indexes run_claimed and run_slots."""
+HELD = "waits_for = 'limit'"
+"""SQL that is true if a run is held. It is the condition of the index run_held."""
 BEHIND = f"timestamptz '{waits.BEHIND}'"
 FOREVER = f"timestamptz '{waits.FOREVER}'"
 
@@ -158,21 +156,6 @@ def job_is_waiting(of: str = "") -> str:
     times = ", ".join(f"timestamptz '{waits.DUE[what]}'" for what in waits.WAITING)
     return f"{columns(['next_run_at'], of)} in ({times})"
 
-
-def run_waits_for(what: waits.WaitsFor, of: str = "") -> str:
-    """Like `job_waits_for`, for a live run. But "limit" is true for each held run, also if a pause holds it."""
-    return f"{columns(['ready_at'], of)} = timestamptz '{waits.READY[what]}'"
-
-
-IS_HELD = f"""r.ready_at = {HELD}
-    and (r.ready_at = {HELD} or (select count(*) from generate_series(1, 1000000) where r.limits is null) < 0)"""
-"""Whether run `r` is held, in a form that makes the planner use the index run_held.
-
-The index run_ready also has all held runs, but not in the order of their gates. If the statistics are from a time
-without held runs, both indexes look equally cheap, and each lookup may then read all held runs. The second line
-changes no result, and its subquery never runs. The planner drops the line for run_held, whose condition implies it, and
-counts its high cost against every other index.
-"""
 
 CANCELLED_FOR = (
     "(select c.reason from rota.cancelled_run c where c.job_id = {0}.job_id and c.scheduled_for = {0}.scheduled_for)"
@@ -363,16 +346,16 @@ OF_HANDLER = """(%(handler)s::text is null or handler = %(handler)s or (
     and queue in (select s.queue from rota.served s where s.app = split_part(%(handler)s, '.', 1))))"""
 """Selects jobs or runs by handler. A full name, APP.HANDLER, selects the handler in the queues that the app's workers serve."""
 
-ALIVE = f"""claimed_at >= (select coalesce(min(low), '-infinity') from rota.duty where name = 'recovery')
-    and claimed_at <= (select clock_timestamp()) and {NOT_HELD}"""
+ALIVE = """claimed_at >= (select coalesce(min(low), '-infinity') from rota.duty where name = 'recovery')
+    and claimed_at <= (select clock_timestamp()) and waits_for is null"""
 """Selects the live runs, without reading the index entries of runs that ended long ago.
 
-The column `low` of the table `duty` has a time at or before the oldest claim of a live run that is not held. Sweeps
+The column `low` of the table `duty` has a time at or before the oldest claim of a live run without `waits_for`. Sweeps
 keep it up to date (upkeep/sweep.py). A scan of the index run_claimed starts there, and so skips the entries of ended
 runs, which an old snapshot keeps from being vacuumed.
 
-The condition leaves out held runs, and runs whose `claimed_at` is in the future: they sleep, or a redrive with a rate
-starts them later.
+The condition leaves out the runs that have a `waits_for`, and those whose `claimed_at` is in the future, because a redrive
+with a rate starts them later.
 """
 
 

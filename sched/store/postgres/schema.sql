@@ -107,8 +107,9 @@ create table rota.run (
                                             -- It is text, so that an index groups equal values, and finds them by prefix
   paced boolean not null default false,     -- one of its limits had a rate when it was published, so its begin has to record the start
   -- The message.
-  ready_at timestamptz,                     -- a scheduler gives the run a new dispatch number then; 9999-12-31 while it is held;
-                                            -- 9999-12-29 while it waits behind its order key after a redrive; null if it needs none
+  waits_for text,                           -- why the run has no message: 'limit' while it is held, and 'turn' while it waits behind its
+                                            -- order key after a redrive. Null if at most `ready_at` or `retry_at` holds it
+  ready_at timestamptz,                     -- a scheduler gives the run a new dispatch number then; null if none is planned
   dispatch bigint not null,                 -- the number in the run's one valid message; -1 if a held backfilled run has the turn
   scheduler bigint,                         -- the member that gave this number
   dispatched_at timestamptz,                -- when the run last got a new number; for its first number, see claimed_at
@@ -138,7 +139,7 @@ create table rota.run (
         autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0.1);
 -- `not valid`: Postgres checks every write, but has not scanned the rows that an upgraded store already had.
 alter table rota.run
-  add constraint run_held check ((state = 'held') = (ready_at is not distinct from '9999-12-31 00:00+00')) not valid,
+  add constraint run_held check ((state = 'held') = (waits_for is not distinct from 'limit')) not valid,
   add constraint run_counts check (attempt between -1000000000 and 1000000000 and losses between 0 and 1000) not valid,
   add constraint run_lists check (jsonb_typeof(errors) = 'array' and jsonb_typeof(lineage) = 'array') not valid,
   add constraint run_times check (
@@ -146,14 +147,15 @@ alter table rota.run
       >= '0001-01-01 00:00+00'
     and greatest(scheduled_for, due_at, claimed_at, dispatched_at, begun_at, retry_at, ready_at, expires_at, unknown_since)
       < '10000-01-01 00:00+00') not valid;
--- The indexes find held runs by `ready_at`. No index mentions `state`, so that the update of a begin stays heap-only.
+-- The indexes find held runs by `waits_for`. No index mentions `state`, so that the update of a begin stays heap-only.
 create index run_ready on rota.run (part, queue, ready_at) where ready_at is not null;
-create index run_claimed on rota.run (claimed_at) where ready_at is distinct from '9999-12-31 00:00+00';
-create index run_slots on rota.run (limits) where limits is not null and ready_at is distinct from '9999-12-31 00:00+00';
+create index run_claimed on rota.run (claimed_at) where waits_for is null;
+create index run_slots on rota.run (limits) where limits is not null and waits_for is null;
 create index run_earlier on rota.run (queue, scheduled_for)
   where (limits is not null or order_key is not null) and ready_at is null and dispatch > 0;
-create index run_held on rota.run (limits, due_at) where ready_at = '9999-12-31 00:00+00';
-create index run_held_until on rota.run (expires_at) where ready_at = '9999-12-31 00:00+00' and expires_at is not null;
+create index run_waiting on rota.run (waits_for, ready_at) where waits_for <> 'limit';
+create index run_held on rota.run (limits, due_at) where waits_for = 'limit';
+create index run_held_until on rota.run (expires_at) where waits_for = 'limit' and expires_at is not null;
 
 -- One partition for each day. A row never changes.
 -- create_history_days.py creates the days, and upkeep/drop_old_history.py drops them.
@@ -387,7 +389,7 @@ create table rota.member (                  -- schedulers and workers
   lease_s double precision not null default 15,  -- a member whose last heartbeat is older than this can be declared dead
   ended_at timestamptz,
   watermark bigint not null default 0,      -- the broker has confirmed all its dispatches up to this number
-  wakes_at timestamptz,                     -- a time in the future while a scheduler is asleep, so that clients notify it
+  wakes_at timestamptz,                     -- infinity while a scheduler is asleep, so that clients notify it
   stats jsonb not null default '{}',        -- counters, current runs, and reasons why it is degraded
   trends jsonb                              -- a day of a worker's figures for the console, packed (sched/model/trends.py)
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_cost_delay = 0);
@@ -647,7 +649,7 @@ create index signal_unread on rota.signal (job_id) where follows and taken_by is
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0904');
+insert into rota.migration values ('0906');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

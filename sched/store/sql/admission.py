@@ -31,7 +31,7 @@ FREE_SCHEDULES = sa.select(t.job).where(_j.is_schedule, _j.held, ~_j.paused, ~_A
 """Schedules that have waited for their runs to end (`job.held`), and can continue. A backfilled run counts only if it has the turn."""
 
 _HELD = sa.select(*t.RUN).where(_r.state == "held").order_by(_r.due_at).with_for_update(skip_locked=True)
-_PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), _r.ready_at.is_(None))
+_PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), t.PUBLISHED)
 _COUNTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
 _SLOTS = _COUNTS.where(_r.limits.is_not(None), _PUBLISHED)
 _GROUPS = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).where(_r.state == "held").group_by(_r.limits)

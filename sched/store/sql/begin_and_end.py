@@ -27,7 +27,7 @@ lazy from rota.sched.store.sql.base import Base
 @transaction(reads=True)
 def earlier_runs(store: Base, queue: str, until: str, handlers: Collection[str], most: int) -> Steps[list[Dispatch]]:
     r, now = t.run.c, (yield from store.now())
-    published = (r.state.in_(states_that(is_idle)), r.ready_at.is_(None), sa.func.coalesce(r.retry_at, now) <= now)
+    published = (r.state.in_(states_that(is_idle)), t.PUBLISHED, sa.func.coalesce(r.retry_at, now) <= now)
     wanted = (r.queue == queue, r.scheduled_for <= until, r.handler.in_(list(handlers)), r.losses < SUSPECT_LOSSES)
     runs = sa.select(r.dispatch, r.job_id, r.scheduled_for, r.queue, r.handler, r.tenant)
     rows = yield Query(runs.where(t.MAY_OVERTAKE, *published, *wanted).order_by(r.scheduled_for).limit(most))

@@ -38,7 +38,7 @@ def _first_jobs() -> sa.Select[Any]:
         sa.select(_l.order_key, _l.last, line.scalar_subquery().label("id")).where(_l.order_key.in_(KEYS)).subquery()
     )
     state = sa.case(
-        (sa.or_(t.job_waits_for("turn"), t.run_waits_for("turn")), "behind"),
+        (sa.or_(t.job_waits_for("turn"), _r.waits_for == "turn"), "behind"),
         (_r.state == "dead", "dead"),
         (sa.or_(_j.id.is_not(None), _r.state.is_not(None) & _r.ended_at.is_(None)), "busy"),
         else_="ended",
@@ -61,7 +61,7 @@ def _heads() -> sa.Executable:
     first = line.order_by(other.position, other.job_id).limit(1).scalar_subquery()
     state = sa.case(
         (_j.needs.is_not(None), "needs"),
-        (sa.or_(t.job_waits_for("turn"), t.run_waits_for("turn")), "behind"),
+        (sa.or_(t.job_waits_for("turn"), _r.waits_for == "turn"), "behind"),
         (_j.id.is_not(None), "scheduled"),
         (_r.ended_at.is_(None) | (_r.state == "dead"), t.shown_state(_r)),
     )
@@ -71,7 +71,7 @@ def _heads() -> sa.Executable:
         (t.asleep(_r), _r.scheduled_for),
         else_=sa.func.coalesce(_j.created_at, _r.begun_at, _r.due_at),
     )
-    stored = _r.ready_at.is_not(None) | (_r.state == "held")
+    stored = ~t.PUBLISHED
     own = sa.func.coalesce(sa.case((_j.paused, _j.paused_at)), _r.paused_at)
     queue = sa.case((own.is_(None), sa.func.coalesce(_j.queue, sa.case((stored, _r.queue)))))
     paused = sa.func.coalesce(own, sa.select(q.paused_at).where(q.queue == queue, q.paused).scalar_subquery())
@@ -101,7 +101,7 @@ def add_places(store: Base, places: Sequence[Place], *, redriven: bool = False) 
     ids = [place.job_id for place in places]
     if redriven:
         yield from in_portions(
-            sa.update(t.run).where(_r.job_id.in_(KEYS)).values(ready_at=t.BEHIND, expires_at=None), ids
+            sa.update(t.run).where(_r.job_id.in_(KEYS)).values(waits_for="turn", ready_at=None, expires_at=None), ids
         )
     else:
         stored = {job_id for (job_id,) in (yield from in_portions(sa.select(_j.id).where(_j.id.in_(KEYS)), ids))}
@@ -180,7 +180,7 @@ def give_turns(store: Base, now: str) -> Steps[float]:
             yield Query(_MAKE_DUE, [{"its_id": job.id, "next_run_at": _due(store, job, now)} for job in jobs])
         for job_id, *_ in jobs:
             del behind[job_id]
-        runs = (yield from store.lock_free_runs(_r.job_id.in_(behind), t.run_waits_for("turn"))) if behind else []
+        runs = (yield from store.lock_free_runs(_r.job_id.in_(behind), _r.waits_for == "turn")) if behind else []
         yield from store.write(_with_turn(run, max(run.due_at, now)) for run in runs)
         yield from note_lines([behind[job_id] for job_id in behind.keys() - {run.job_id for run in runs}])
         if jobs or runs:
@@ -199,7 +199,7 @@ def _due(store: Base, job: Any, now: str) -> str:
 
 def _with_turn(run: Run, at: str) -> Run:
     """Makes a redriven run due `at`, now that it is first in its line. Its expiry counts from then."""
-    return run._replace(ready_at=at, due_at=at, claimed_at=at, expires_at=expiry(at, run.policy))
+    return run._replace(waits_for=None, ready_at=at, due_at=at, claimed_at=at, expires_at=expiry(at, run.policy))
 
 
 def lines_after(key: str, most: int) -> Steps[list[str]]:

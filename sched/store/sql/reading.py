@@ -113,7 +113,7 @@ def _paused_runs() -> sa.Select[Any]:
     own = dict(r.items()) | {
         "id": r.job_id,
         "next_run_at": sa.func.coalesce(
-            sa.case((t.run_waits_for("turn"), r.ready_at)),
+            sa.case((r.waits_for == "turn", t.BEHIND)),
             sa.func.nullif(sa.func.coalesce(r.retry_at, r.due_at), t.FOREVER),
             r.scheduled_for,
         ),
@@ -307,7 +307,10 @@ def status(store: Base) -> Steps[StatusView]:
 def _add_backlogs(queues: list[Row], due_jobs: Mapping[str, int], now: str) -> Steps[None]:
     """Adds `backlog`, `running` and `reached_at` to the rows of queues."""
     r = t.run.c
-    due = (r.state.in_(states_that(is_idle)), sa.func.coalesce(r.ready_at, r.retry_at, now) <= now)
+    due = (
+        r.state.in_(states_that(is_idle)),
+        (r.ready_at <= now) | t.PUBLISHED & (sa.func.coalesce(r.retry_at, now) <= now),
+    )
     due_runs = dict((yield Query(sa.select(r.queue, sa.func.count()).where(*due).group_by(r.queue))))
     sent = sa.func.coalesce(r.dispatched_at, r.claimed_at)
     reached = sa.case((t.MAY_OVERTAKE & (r.scheduled_for < sent), r.scheduled_for), else_=sent)  # as `Run.reached`

@@ -39,7 +39,7 @@ _JSON = sa.Text().with_variant(LONGTEXT(), "mysql", "mariadb")
 _TYPES = {
     **dict.fromkeys(("job_id", "id", "waiter", "member", "replacement", "after_job", "predecessor"), sa.String(36)),
     **dict.fromkeys(("name", "app", "queue", "tenant"), sa.String(110)),
-    **dict.fromkeys(("state", "outcome", "needs"), sa.String(20)),
+    **dict.fromkeys(("state", "outcome", "needs", "waits_for"), sa.String(20)),
     **dict.fromkeys(("step_name", "signal_name", "signal_key", "taken_by", "order_key", "call_of"), sa.String(200)),
     "call_id": sa.String(36),
     **dict.fromkeys(("fingerprints", "start"), _JSON),
@@ -292,8 +292,10 @@ It has a table of its own, because each transaction that publishes or begins run
 RUN = [run.c[name] for name in Run._fields]
 """The columns of a `Run`, in order."""
 BACKFILLED = run.c.backfill.is_not(None)
+PUBLISHED = run.c.ready_at.is_(None) & run.c.waits_for.is_(None)
+"""Whether a live run needs no new message."""
 HAS_TURN = sa.or_(
-    run.c.state.in_(states_that(is_admitted)) & run.c.ready_at.is_(None),
+    run.c.state.in_(states_that(is_admitted)) & PUBLISHED,
     run.c.begun_at.is_not(None),
     run.c.dispatch == GIVEN_TURN,
 )
@@ -318,10 +320,6 @@ def job_waits_for(what: waits.WaitsFor) -> sa.ColumnElement[bool]:
 
 def job_is_waiting(columns: Any) -> sa.ColumnElement[bool]:
     return sa.and_(columns.next_run_at.in_([waits.DUE[what] for what in waits.WAITING]), ~columns.paused)
-
-
-def run_waits_for(what: waits.WaitsFor) -> sa.ColumnElement[bool]:
-    return sa.and_(run.c.ready_at == waits.READY[what])
 
 
 def asleep(columns: Any) -> sa.ColumnElement[bool]:

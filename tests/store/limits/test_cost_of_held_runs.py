@@ -5,12 +5,11 @@ from __future__ import annotations
 import pytest
 from rota.sched.model.limits import PauseLimit, SetLimit
 from rota.sched.store.common.limits.find_turns import Bookmarks, look
-from rota.sched.store.postgres.fragments import HELD
 from rota.sched.store.transaction import Query, transaction
 
-HOLD = f"""
-insert into rota.run (job_id, scheduled_for, part, state, dispatch, queue, handler, args, due_at, claimed_at, ready_at, limits)
-select gen_random_uuid(), now(), n %% 64, 'held', 0, 'mail', 'send', '{{}}', now(), now(), {HELD}, replace(%s, 'N', n::text)
+HOLD = """
+insert into rota.run (job_id, scheduled_for, part, state, dispatch, queue, handler, args, due_at, claimed_at, waits_for, limits)
+select gen_random_uuid(), now(), n %% 64, 'held', 0, 'mail', 'send', '{}', now(), now(), 'limit', replace(%s, 'N', n::text)
 from generate_series(%s::int, %s::int) n
 """
 TENANTS = """

@@ -29,7 +29,7 @@ from rota.sched.scheduler.lanes import TRAIL, LaneBook
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.store import open_store
 from rota.sched.store.conformance.limits import _Gate
-from rota.sched.store.postgres.fragments import HELD, SLOT_NOTE, WAKE_CHANNEL
+from rota.sched.store.postgres.fragments import SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.postgres.jobs import notifications
 from rota.sched.store.postgres.jobs.notifications import _hear
 from rota.sched.store.postgres.jobs.order import NOTES
@@ -402,7 +402,7 @@ def test_a_scheduler_is_not_quiet_while_runs_are_held(house, quiet):
     (me,) = house.scheduling.schedulers.values()
     me.polls.quiet_at = 0.0
     assert quiet().quiet
-    house.sql(f"update rota.run set state = 'held', ready_at = {HELD}")
+    house.sql("update rota.run set state = 'held', waits_for = 'limit'")
     me.held.at = float("inf")  # their limits have no room
     assert not quiet().quiet
 

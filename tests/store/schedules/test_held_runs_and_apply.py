@@ -36,11 +36,11 @@ def held_jobs(house, number, **fields):
     return gate, [job.id for job in jobs]
 
 
-def test_a_held_run_on_postgres_is_listed_with_a_ready_at_as_in_released_versions(house):
+def test_a_held_run_waits_for_a_limit_and_for_no_time(house):
     held_jobs(house, 1)
     with Client.open(house.store.url) as client:
         (run,) = client.runs(state="held")
-    assert run["ready_at"] is not None
+    assert (run["waits_for"], run["ready_at"]) == ("limit", None)
 
 
 def test_a_pause_that_races_with_admission_stops_the_run_either_way(house):

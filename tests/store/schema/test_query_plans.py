@@ -14,7 +14,7 @@ from rota.sched.model.attempts import End
 from rota.sched.model.limits import SetLimit
 from rota.sched.scheduler import pacing
 from rota.sched.store.postgres.connections.session import Session
-from rota.sched.store.postgres.fragments import HELD, array
+from rota.sched.store.postgres.fragments import array
 from rota.sched.store.postgres.jobs import admission, begin_and_end, limits, needs, order
 from rota.sched.store.postgres.jobs.claim import POLL, PROBE, READY, claim_text
 from rota.sched.store.postgres.reading import lists
@@ -41,9 +41,9 @@ select id, date_trunc('hour', now()), get_byte(uuid_send(id), 15) & 63,
   case when n %% 100 = 2 then now() - interval '1 s' end
 from (select gen_random_uuid() as id, n, n %% 2 = 1 as running from generate_series(1, %s) n) x
 """
-HOLD = f"""
-insert into rota.run (job_id, scheduled_for, part, state, dispatch, queue, handler, args, due_at, claimed_at, ready_at, limits)
-select gen_random_uuid(), now(), n %% 64, 'held', 0, 'mail', 'send', '{{}}', now() + n * interval '1 ms', now(), {HELD}, %s
+HOLD = """
+insert into rota.run (job_id, scheduled_for, part, state, dispatch, queue, handler, args, due_at, claimed_at, waits_for, limits)
+select gen_random_uuid(), now(), n %% 64, 'held', 0, 'mail', 'send', '{}', now() + n * interval '1 ms', now(), 'limit', %s
 from generate_series(%s::int, %s::int) n
 """
 KEY = """job_id::text, to_char(scheduled_for at time zone 'utc', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')"""
@@ -257,7 +257,7 @@ def test_no_index_covers_columns_that_every_attempt_changes(house):
     )
     assert {name for name, _ in rows} == {
         *("job_id", "scheduled_for", "part", "queue", "ready_at", "claimed_at"),
-        *("limits", "due_at", "expires_at"),
+        *("limits", "due_at", "expires_at", "waits_for"),
     }
     conditions = " ".join({where for _, where in rows if where})
     assert set(re.findall(r"[a-z]+_at", conditions)) == {"ready_at", "expires_at"}
@@ -299,7 +299,7 @@ def test_the_number_of_held_runs_does_not_slow_down_the_next_start(house):
 
 @pytest.mark.parametrize("left", [0, 1])
 def test_statistics_without_held_runs_do_not_slow_down_their_start(house, left):
-    """Without IS_HELD (sched/store/postgres/fragments.py), the lookup of each group reads all held runs from the index run_ready."""
+    """With any other index, the lookup of each group would read all held runs."""
     groups = [f'["mail", ["customers", "{n}"]]' for n in range(10)]
     house.sql(RUNS, 300)
     house.sql("delete from rota.run where dispatch > %s", left)

@@ -23,10 +23,9 @@ from rota.sched.store.lane_store import Admitted
 from rota.sched.store.postgres.fragments import (
     ALONE,
     FREE,
+    HELD,
     IDLE,
-    IS_HELD,
     LIVE_MEMBER,
-    NOT_HELD,
     SAME_RUN,
     array,
     gates,
@@ -43,17 +42,17 @@ from rota.sched.store.transaction import Query, Steps, first_value
 lazy from rota.sched.store.postgres.jobs.base import Base
 
 # Counts the slots in use. `ready_at` is the time at which a scheduler is to publish a run. A run that has one takes no
-# slot: it is held, or waits to be published again.
+# slot, and neither does a run that has a `waits_for`.
 SLOTS = f"""
 select limits, state = 'running', count(*)::int, {tick("max(claimed_at)")} from rota.run
-where limits is not null and {NOT_HELD} and ready_at is null and {state_that(takes_slot)}
+where limits is not null and waits_for is null and ready_at is null and {state_that(takes_slot)}
 group by 1, 2
 """
 
 _COUNTED = f"""
 select g.limits, x.held, {tick("x.since")} from g cross join lateral (
   select count(*)::int as held, min(due_at) as since from (
-    select due_at from rota.run r where {IS_HELD} and r.limits = g.limits order by r.due_at limit %(most)s) r) x
+    select due_at from rota.run r where r.{HELD} and r.limits = g.limits order by r.due_at limit %(most)s) r) x
 where x.held > 0
 """
 
@@ -63,7 +62,7 @@ def _first_group(condition: str) -> str:
 
     With `min()`, the planner was seen to read all held runs.
     """
-    return f"(select r.limits from rota.run r where {IS_HELD} and {condition} order by r.limits limit 1)"
+    return f"(select r.limits from rota.run r where r.{HELD} and {condition} order by r.limits limit 1)"
 
 
 # This reads one index entry for each group, and then up to `most` of its runs.
@@ -91,18 +90,18 @@ GROUPS_IN = f"with g(limits) as (select unnest(%(gates)s::text[])) {_COUNTED}"
 
 HELD_ARGUMENTS = f"""
 select g.limits, r.handler, {NUMBERS} from unnest(%(gates)s::text[]) g(limits) cross join lateral (
-  select handler, args, due_at from rota.run r where {IS_HELD} and r.limits = g.limits order by r.due_at limit %(most)s) r
+  select handler, args, due_at from rota.run r where r.{HELD} and r.limits = g.limits order by r.due_at limit %(most)s) r
 order by r.due_at
 """
 PUBLISHED_ARGUMENTS = f"""
 select limits, handler, {NUMBERS} from rota.run r
-where limits = any(%(gates)s::text[]) and {NOT_HELD} and ready_at is null and {IDLE}
+where limits = any(%(gates)s::text[]) and waits_for is null and ready_at is null and {IDLE}
 """
 
 WITHDRAW_GROUPS = f"""
 with x as materialized (
   select job_id as id, scheduled_for as tick from rota.run
-  where limits = any(%(gates)s::text[]) and {NOT_HELD} and ready_at is null and {IDLE}
+  where limits = any(%(gates)s::text[]) and waits_for is null and ready_at is null and {IDLE}
   order by 1, 2 for update skip locked
 )
 update rota.run r set ready_at = greatest(clock_timestamp(), r.retry_at), dispatch = 0, limits = null from x where {SAME_RUN}
@@ -114,7 +113,7 @@ update rota.limits l set state = x.state from jsonb_each(%(states)s) x(name, sta
 
 AHEAD = f"""
 select count(*) from (
-  select from rota.run r where {IS_HELD} and limits = %(limits)s and due_at < %(due_at)s limit %(most)s) x
+  select from rota.run r where r.{HELD} and limits = %(limits)s and due_at < %(due_at)s limit %(most)s) x
 """
 
 # Locks jobs whose runs must not overlap, before one of their held runs starts. Returns the jobs that it could lock, and
@@ -130,7 +129,7 @@ where x.id in (select id from locked) or not exists (select from rota.job j wher
 """
 BUSY_JOBS = f"""
 select job_id::text, case when state = 'held' then limits end from rota.run
-where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or begun_at is not null or state = 'waiting' and ready_at is null)
+where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or begun_at is not null or state = 'waiting' and ready_at is null and waits_for is null)
 """
 
 
@@ -151,7 +150,7 @@ next as materialized (
     coalesce(j.alone, strpos(r.limits, '["{JOB}' || r.id) > 0) as alone
   from me cross join unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
     select ctid as place, job_id as id, scheduled_for as tick, queue, handler, tenant, args, predecessor, limits from rota.run r
-    where {IS_HELD} and r.limits = g.limits and {FREE}
+    where r.{HELD} and r.limits = g.limits and {FREE}
     order by {order} limit g.n) r
   left join lateral (select j.paused, {ALONE} as alone from rota.job j where j.id = r.id offset 0) j on true
 ),
@@ -159,7 +158,7 @@ next as materialized (
 turn as materialized (
   select place, paused, limits, coalesce({gates("next", "id", "alone", batch=True)} = limits collate "C", false) as starts from next
 )
-update rota.run r set state = 'waiting', dispatch = case when x.starts then nextval('rota.number') else 0 end,
+update rota.run r set state = 'waiting', waits_for = null, dispatch = case when x.starts then nextval('rota.number') else 0 end,
   scheduler = %(member)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,
   ready_at = case when not x.starts then clock_timestamp() end, limits = case when x.starts then r.limits end,
   paced = x.limits = any(%(paced)s::text[])

@@ -33,7 +33,6 @@ from rota.sched.store.postgres.fragments import (
     job_gate,
     kinds,
     quoted,
-    run_waits_for,
     tenant_limit,
     tick,
 )
@@ -93,12 +92,12 @@ soon as materialized (
   from head where greatest(due, ready) > now() group by queue
 ),
 promised as (
-  update rota.member m set wakes_at = case when %(asleep)s then {HELD} end
-  from me where m.id = me.id and m.wakes_at is distinct from case when %(asleep)s then {HELD} end
+  update rota.member m set wakes_at = case when %(asleep)s then timestamptz 'infinity' end
+  from me where m.id = me.id and m.wakes_at is distinct from case when %(asleep)s then timestamptz 'infinity' end
 )
 select now(), (select json_object_agg(queue, extract(epoch from at - clock_timestamp())) from soon),
   extract(epoch from (select at from schedule) - clock_timestamp())::float8,
-  exists (select from rota.run where {run_waits_for("limit")}) or exists ({RENEWAL}),
+  exists (select from rota.run where {HELD}) or exists ({RENEWAL}),
   exists (
     select from rota.job j where j.held and not j.paused and j.part = any(%(mine)s::smallint[]) and j.queue = any(%(names)s::text[])
       and {NO_OWN_RUN}),
@@ -161,10 +160,10 @@ gone as (
 {f"{kinds('gone')}," if limits else ""}
 live as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, {JOB_TO_RUN},
-    due_at, claimed_at, expires_at, limits, ready_at)
+    due_at, claimed_at, expires_at, limits, waits_for)
   select id, scheduled_for, part, case when limits is null or room then 'waiting' else 'held' end,
     case when limits is null or room then nextval('rota.number') else 0 end, %(member)s, {JOB_TO_RUN},
-    next_run_at, now(), {expires("next_run_at")}, limits, case when limits is not null and not room then {HELD} end
+    next_run_at, now(), {expires("next_run_at")}, limits, case when limits is not null and not room then 'limit' end
   from (select *, {its_gates} as limits, {_HAS_ROOM if limits else "false"} as room from gone order by next_run_at, id offset 0) x
   on conflict do nothing
   returning due_at, limits, dispatch, job_id, scheduled_for, queue, handler, tenant
@@ -194,8 +193,8 @@ turn as materialized (
 given as (
   update rota.run r set state = case when x.limits is null then 'waiting' else 'held' end,
     dispatch = case when x.limits is null then nextval('rota.number') else 0 end, scheduler = %(member)s, fence = null,
-    owner = null, retry_at = null, ready_at = case when x.limits is not null then {HELD} end, dispatched_at = clock_timestamp(),
-    limits = x.limits, claimed_at = greatest(r.claimed_at, case when r.attempt = 0 then now() - interval '1 min' end)
+    owner = null, retry_at = null, ready_at = null, waits_for = case when x.limits is not null then 'limit' end,
+    dispatched_at = clock_timestamp(), limits = x.limits, claimed_at = greatest(r.claimed_at, case when r.attempt = 0 then now() - interval '1 min' end)
   from turn x where {SAME_RUN} returning x.ready_at as was_ready, r.*
 )
 select now(), was_ready, limits, {DISPATCH}, false, {_ANY_LIMIT} from me left join given on true

@@ -24,7 +24,6 @@ from rota.sched.store.postgres.ends import ticks_to_history
 from rota.sched.store.postgres.fragments import (
     ALONE,
     ASLEEP,
-    HELD,
     JOB_TO_RUN,
     LIVE_MEMBER,
     REMEMBER,
@@ -117,10 +116,10 @@ with ticks as materialized (
 {kinds("ticks")},
 fired as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, {JOB_TO_RUN},
-    due_at, claimed_at, expires_at, catchup, missed, ready_at, limits)
+    due_at, claimed_at, expires_at, catchup, missed, waits_for, limits)
   select id, at, part, case when free then 'waiting' else 'held' end, case when free then nextval('rota.number') else 0 end,
     %(member)s::bigint, {JOB_TO_RUN}, due_at, now(), {expires("due_at")}, catchup, n_missed,
-    case when not free then {HELD} end, limits
+    case when not free then 'limit' end, limits
   from (
     select y.*, {only_alone("limits")} and not waits as free from (
       select j.*, {gates("j", "j.id", ALONE, batch=True)} as limits from ticks j offset 0) y offset 0) z
@@ -153,7 +152,7 @@ select {DISPATCH} from fired where state = 'waiting'
 # An update of a schedule turns the ticks that were already due into runs. Only schedulers publish, so these runs get a
 # `ready_at`. A scheduler publishes each at that time, if its limits have room.
 READY = f"""
-update rota.run r set state = 'waiting', ready_at = x.at, scheduler = null, claimed_at = greatest(r.claimed_at, x.at)
+update rota.run r set state = 'waiting', waits_for = null, ready_at = x.at, scheduler = null, claimed_at = greatest(r.claimed_at, x.at)
 from unnest(%(ticks)s::timestamptz[], %(ats)s::timestamptz[]) x(tick, at)
 where r.job_id = %(id)s and r.scheduled_for = x.tick and r.{state_that(follows_claim)}
 """

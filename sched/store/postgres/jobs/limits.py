@@ -10,7 +10,6 @@ from rota.sched.store.common.limits.renew_gates import Progress
 from rota.sched.store.postgres.fragments import (
     ALIVE,
     HELD,
-    IS_HELD,
     SAME_RUN,
     WAKE_CHANNEL,
     alone,
@@ -67,7 +66,7 @@ _OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limits colla
 
 # Renews the gates of one batch of held runs. It skips paused runs, which get their gates when they are resumed. A run
 # that is no longer held gets `claimed_at` set to now, because the search for stuck runs skips old claims (ALIVE in
-# fragments.py). With a test of `ready_at` instead of `state`, the planner was seen to read the whole index run_held for
+# fragments.py). With a test of `waits_for` instead of `state`, the planner was seen to read the whole index run_held for
 # each run.
 REGATE = f"""
 with portion as materialized (
@@ -87,7 +86,7 @@ renewed as materialized (
 ),
 written as (
   update rota.run r set limits = x.limits, state = case when x.limits is null then 'waiting' else 'held' end,
-    ready_at = case when x.limits is null then x.at else {HELD} end,
+    ready_at = case when x.limits is null then x.at end, waits_for = case when x.limits is not null then 'limit' end,
     claimed_at = case when x.limits is null then x.at else r.claimed_at end
   from renewed x where {SAME_RUN}
 )
@@ -98,7 +97,7 @@ _FIRST = ("00000000-0000-0000-0000-000000000000", "-infinity")
 
 OUTDATED = f"""
 select distinct x.limits from unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
-  select {_RUN} from rota.run r where {IS_HELD} and r.limits = g.limits order by r.due_at limit g.n) x
+  select {_RUN} from rota.run r where r.{HELD} and r.limits = g.limits order by r.due_at limit g.n) x
 where {_OUTDATED}
 """
 

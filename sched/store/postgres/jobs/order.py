@@ -9,7 +9,6 @@ from collections.abc import Collection, Mapping, Sequence
 from rota.sched.model.order import COUNTED, RETRY_SECONDS, SEARCHED, First, Head, Place
 from rota.sched.model.states import SLEEPING
 from rota.sched.store.postgres.fragments import (
-    BEHIND,
     JOBS,
     RUNS,
     SAME_JOB,
@@ -21,7 +20,6 @@ from rota.sched.store.postgres.fragments import (
     naming,
     naming_at_commit,
     quoted,
-    run_waits_for,
     text_array,
     tick,
 )
@@ -34,6 +32,8 @@ NOTES = 1000
 _PLACE = "p.job_id::text, p.order_key, p.position, p.release_on_dead, p.died"
 _WAKE = naming_at_commit(TURNS, "''", "clock_timestamp()")
 _ITS_PLACE = "p.job_id >= x.id and p.job_id <= x.id"
+_RUN_IS_BEHIND = "r.waits_for is not distinct from 'turn'"
+"""With `=`, outdated statistics could make the planner read the index run_waiting for each lookup of a job."""
 _FIRST = "select * from rota.order_place p where p.order_key = l.order_key order by position, uuid_send(job_id) limit 1"
 
 LOCK_LINES = """
@@ -63,7 +63,8 @@ select {_WAKE}
 
 ADD_PLACES = _add_places(f"select * from x where (select true from rota.job j where {SAME_JOB})")
 ADD_REDRIVEN = _add_places(
-    f"update rota.run r set ready_at = {BEHIND}, expires_at = null from x where r.job_id >= x.id and r.job_id <= x.id returning x.*"
+    """update rota.run r set waits_for = 'turn', ready_at = null, expires_at = null
+    from x where r.job_id >= x.id and r.job_id <= x.id returning x.*"""
 )
 
 # Makes the first job of each noted line due. If that is a redriven run, its due time and expiry count from now. It returns
@@ -79,7 +80,7 @@ with noted as (
 ),
 first as materialized (
   select l.order_key, p.job_id as id, (select {job_waits_for("turn", "j")} from rota.job j where j.id = p.job_id) as job,
-    (select r.scheduled_for from rota.run r where r.job_id = p.job_id and {run_waits_for("turn", "r")} limit 1) as tick
+    (select r.scheduled_for from rota.run r where r.job_id = p.job_id and {_RUN_IS_BEHIND} limit 1) as tick
   from (select distinct order_key from noted) l cross join lateral ({_FIRST}) p
 ),
 jobs as (
@@ -90,11 +91,11 @@ jobs as (
   where {SAME_JOB} returning j.id, j.part, j.queue, j.next_run_at as at
 ),
 runs as (
-  update rota.run r set ready_at = x.at, due_at = x.at, claimed_at = x.at,
+  update rota.run r set waits_for = null, ready_at = x.at, due_at = x.at, claimed_at = x.at,
     expires_at = x.at + make_interval(secs => (r.policy ->> 'expires')::float8)
   from (select x.id, x.tick, locked.at from first x cross join lateral (
     select greatest(r.due_at, clock_timestamp()) as at from rota.run r
-    where x.tick is not null and {SAME_RUN} and {run_waits_for("turn", "r")} for no key update skip locked) locked) x
+    where x.tick is not null and {SAME_RUN} and {_RUN_IS_BEHIND} for no key update skip locked) locked) x
   where {SAME_RUN} returning r.job_id as id, r.part, r.queue, r.ready_at as at
 ),
 again as (
@@ -112,7 +113,7 @@ union all select '{TURNS}', null, null, null, null from noted having count(*) = 
 FIRST_JOBS = f"""
 select l.order_key, l.last, p.job_id::text, case when p.job_id is null then 'ended' else coalesce(
     (select case when {job_waits_for("turn", "j")} then 'behind' else 'busy' end from rota.job j where j.id = p.job_id),
-    (select case when {run_waits_for("turn", "r")} then 'behind' else 'busy' end from rota.run r where r.job_id = p.job_id limit 1),
+    (select case when {_RUN_IS_BEHIND} then 'behind' else 'busy' end from rota.run r where r.job_id = p.job_id limit 1),
     (select 'dead' from rota.dead d where d.job_id = p.job_id limit 1), 'ended') end,
   case when p.died then not rota.is_called_off(p.job_id) else false end
 from unnest(%s::text[]) x(order_key) cross join lateral (select * from rota.order_line l where l.order_key = x.order_key offset 0) l
@@ -148,10 +149,10 @@ cross join lateral ({_FIRST}) p cross join lateral (
   select case when needs is not null then 'needs' when {job_waits_for("turn")} then 'behind' else 'scheduled' end,
     case when {job_waits_for("turn")} then scheduled_for else next_run_at end, created_at, case when paused then paused_at end, queue
   from rota.job where id = p.job_id
-  union all select case when {run_waits_for("turn")} then 'behind' else {SHOWN_STATE} end, due_at,
+  union all select case when {_RUN_IS_BEHIND} then 'behind' else {SHOWN_STATE} end, due_at,
     case when {SHOWN_STATE} = '{SLEEPING}' then scheduled_for else coalesce(begun_at, due_at) end,
     coalesce(paused_at, {NOTED.format("r", "paused_at")}),
-    case when ready_at is not null then queue end from rota.run r where job_id = p.job_id
+    case when ready_at is not null or waits_for is not null then queue end from rota.run r where job_id = p.job_id
   union all select 'dead', due_at, died_at, null, queue from rota.dead where job_id = p.job_id
   limit 1) x(state, due_at, since, paused_at, queue)
 """

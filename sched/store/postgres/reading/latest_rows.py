@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from rota.sched.model.job import KEY_SECONDS
-from rota.sched.store.postgres.fragments import NOT_HELD, run_waits_for
+from rota.sched.store.postgres.fragments import HELD
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import RECENT, Filter, RowKind
 
@@ -48,13 +48,17 @@ def latest(kind: RowKind, which: Filter) -> str:
         )
         return f"({' union all '.join(branches)}) job"
     if kind == "run":
-        held = f"(select * from rota.run where {run_waits_for('limit')} limit {RECENT})"
+        held = f"(select * from rota.run where {HELD} limit {RECENT})"
+        waiting = (
+            f"(select * from rota.run where waits_for = '{what}' order by ready_at limit {RECENT})"
+            for what in ("turn",)
+        )
         split = "now()" if which.until is None else "least(now(), %(until)s)"  # sleeping runs lie above it
         others = (
-            f"(select * from rota.run where {NOT_HELD} and claimed_at {side} {split} order by claimed_at desc limit {RECENT})"
+            f"(select * from rota.run where waits_for is null and claimed_at {side} {split} order by claimed_at desc limit {RECENT})"
             for side in ("<=", ">")
         )
-        return f"({' union all '.join([*others, held])}) run"
+        return f"({' union all '.join([*others, held, *waiting])}) run"
     share = f"greatest(100, {RECENT} / (select count(*) from {_QUEUES} n))"
     of_queue = rows("dead", "died_at", where="queue = q.name", most=share)
     return f"(select d.* from {_QUEUES} q cross join lateral {of_queue} d) dead"

@@ -25,18 +25,17 @@ from rota.sched.store.postgres.create_history_days import ATTACHED, DAY, TABLES
 from rota.sched.store.postgres.filters import ASKS, ERROR_TEXTS, ERRORS, conditions, parameters
 from rota.sched.store.postgres.fragments import (
     ALIVE,
+    BEHIND,
     CANCELLED_FOR,
     FOREVER,
-    IS_HELD,
+    HELD,
     JOB_TO_RUN,
     LAST_ACTIVE,
-    NOT_HELD,
     SHOWN_STATE,
     array,
     brief,
     job_is_waiting,
     quoted,
-    run_waits_for,
     tick,
     whole_policy,
 )
@@ -100,7 +99,7 @@ _WITH_PAUSED_RUNS = f"""(
   select id, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, paused, paused_by, paused_reason, paused_at,
     held, version, name, schedule, runs_left, changes, needs from {{jobs}}
   union all (select distinct on (job_id) job_id, {JOB_TO_RUN}, scheduled_for,
-    coalesce(case when {run_waits_for("turn")} then ready_at end, nullif(coalesce(retry_at, due_at), {FOREVER}), scheduled_for),
+    coalesce(case when run.waits_for = 'turn' then {BEHIND} end, nullif(coalesce(retry_at, due_at), {FOREVER}), scheduled_for),
     scheduled_for, true, coalesce(run.paused_by, p.paused_by),
     coalesce(run.paused_reason, p.paused_reason), coalesce(run.paused_at, p.paused_at),
     false, 1, null::text, null::jsonb, null::int, null::jsonb, null::text
@@ -113,7 +112,7 @@ select count(*)::int from (
   (select job_id from rota.paused_run p
     where (select true from rota.run where job_id = p.job_id and scheduled_for = p.scheduled_for) limit {COUNTED + 1})
   union (select job_id from rota.run r
-    where {IS_HELD} and limits like '{PAUSED_PREFIX}%' and paused_by is not null limit {COUNTED + 1})) run
+    where r.{HELD} and limits like '{PAUSED_PREFIX}%' and paused_by is not null limit {COUNTED + 1})) run
 where {_HAS_NO_JOB}
 """
 LISTS = {
@@ -195,15 +194,16 @@ STATUS_DUE = f"select count(*)::int from (select from {_jobs(f'{_DUE} limit %(ea
 _WAITING = f"and {job_is_waiting('j')} limit %(each)s"
 STATUS_WAITING = f"select count(*)::int from (select from {_jobs(_WAITING)} limit %(each)s) x"
 STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each)s')} limit %(each)s) x"
-_RUN = f"{SHOWN_STATE} as state, queue, begun_at, {REACHED} as reached, coalesce(ready_at, retry_at) as at"
+_RUN = f"{SHOWN_STATE} as state, queue, begun_at, {REACHED} as reached, coalesce(ready_at, retry_at) as at, waits_for"
 STATUS_RUNS = f"""
 select state, queue, count(*)::int, round(extract(epoch from clock_timestamp() - min(begun_at))::numeric, 3)::float8,
-  bool_or(claimed or state <> '{SLEEPING}'), count(*) filter (where at is null or at <= (select clock_timestamp()))::int,
+  bool_or(claimed or state <> '{SLEEPING}'), count(*) filter (where coalesce(at <= (select clock_timestamp()), waits_for is null))::int,
   {tick("max(reached)")}
 from (
   select {_RUN}, true as claimed from rota.run where {ALIVE}
+  union all select {_RUN}, true from rota.run where waits_for = 'turn'
   union all (select {_RUN}, false from rota.run
-    where claimed_at > (select clock_timestamp()) and {NOT_HELD} order by claimed_at limit {COUNTED_ASLEEP + 1})) r
+    where claimed_at > (select clock_timestamp()) and waits_for is null order by claimed_at limit {COUNTED_ASLEEP + 1})) r
 group by state, queue
 """
 
@@ -305,7 +305,7 @@ def status(store: Base) -> Steps[StatusView]:
     for group in alive:
         runs[group.state] += group.n
         backlog[group.queue] += 0 if group.state == "running" else group.due
-    held = yield from _count("run", run_waits_for("limit"))
+    held = yield from _count("run", HELD)
     runs["held"] = held.n
     if many_asleep := runs[SLEEPING] > COUNTED_ASLEEP:
         runs[SLEEPING] += max(0, (yield from _estimate("run")) - runs.total())

@@ -13,7 +13,7 @@ from uuid import UUID
 
 from rota.sched.base.durations import count_text, rough_text
 from rota.sched.model.planning import not_computed
-from rota.sched.store.postgres.fragments import ASLEEP, SAME_RUN, run_waits_for
+from rota.sched.store.postgres.fragments import ASLEEP, SAME_RUN
 from rota.sched.store.postgres.jobs.changes import WAKE
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.timing.recompute import MOST_RAN, corrected
@@ -83,7 +83,7 @@ y as materialized (
 update rota.run r set claimed_at = least(r.claimed_at, x.now),
   dispatched_at = case when r.dispatched_at is not null then least(r.dispatched_at, x.now) end,
   retry_at = case when x.wrong then x.again else r.retry_at end,
-  ready_at = case when x.wrong then x.again when r.state = 'waiting' and r.ready_at > x.now and not {run_waits_for("turn", "r")} then x.now else r.ready_at end
+  ready_at = case when x.wrong then x.again when r.state = 'waiting' and r.ready_at > x.now then x.now else r.ready_at end
 from y x where {SAME_RUN}
 """
 

@@ -23,13 +23,12 @@ from rota.sched.store.postgres.fragments import (
     ALIVE,
     DEATH,
     EXPIRED,
+    HELD,
     IDLE,
-    NOT_HELD,
     PENDING,
     SAME_RUN,
     WAKE_CHANNEL,
     deaths,
-    run_waits_for,
     tick,
     with_error,
 )
@@ -83,7 +82,7 @@ took as (
     low = case when turn.scan then least({_SETTLED}, (
       select r.claimed_at from rota.run r
       where r.claimed_at >= case when turn.low <= {_SETTLED} then turn.low else '-infinity' end and r.claimed_at < {_SETTLED}
-        and r.{NOT_HELD}
+        and r.waits_for is null
       order by r.claimed_at limit 1)) else d.low end
   from turn where d.name = 'recovery'
 )
@@ -143,7 +142,7 @@ alive as materialized (
   where r.{ALIVE}
   union all
   select job_id, scheduled_for, dispatch, fence, losses, cancel_requested, 'expire' from rota.run
-  where {run_waits_for("limit")} and expires_at <= clock_timestamp()
+  where {HELD} and expires_at <= clock_timestamp()
 )
 select job_id::text, scheduled_for, dispatch, fence, why, losses, cancel_requested
 from alive where why is not null order by alive.job_id, scheduled_for limit {PORTION}
