@@ -89,7 +89,7 @@ def turns(options: argparse.Namespace, report: Report) -> None:
             job = client.submit(everyday_app.talks.call(options.turns)).id
             for _ in range(options.turns - 1):
                 client.signal(job, "message", "hello")
-            stored = "select count(*) from rota.step join rota.run using (job_id) where state = 'retrying'"
+            stored = "select count(*) from rota.step join rota.run using (job_id) where state = 'sleeping'"
             bench.wait("the last wait", lambda: bench.value(stored) == 2 * options.turns - 1, 0.1)  # noqa: B023
             begun = time.time()
             client.signal(job, "message", "bye")

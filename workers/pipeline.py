@@ -453,7 +453,7 @@ class Pipeline:
             case "waiting" if not (standing.seconds or standing.locked):
                 self.put(delivered)
             case state:
-                if state not in ("waiting", "running", "retrying", "held"):
+                if state not in ("waiting", "running", "retrying", "held", "sleeping"):
                     of_later_release(state)
                 self.messages.defer(delivered, max(1.0, standing.seconds))
 

@@ -10,7 +10,6 @@ from rota.cli.render.output import brief, by_state, duration, when
 from rota.sched.base.durations import count_text, seconds_between, size_text
 from rota.sched.client.explain.findings import is_sleep
 from rota.sched.model.steps import CANCELLED, EARLIER, SHOWN, SHOWN_BYTES
-from rota.sched.model.waits import waits_for
 lazy from rota.sched.store.views import JobView, Row
 
 
@@ -34,11 +33,6 @@ def whole_duration(run: Row) -> float | None:
     """The seconds from a run's scheduled time to its end, if it has slept or was redriven. Otherwise None."""
     end, longer = end_of(run), run.get("lineage") or any(map(is_sleep, run["errors"] or []))
     return max(0.0, seconds_between(run["scheduled_for"], end)) if end and longer and not run.get("backfill") else None
-
-
-def wakes_at(run: Row) -> str | None:
-    """The time at which a sleeping run wakes. None if only a signal wakes it."""
-    return None if waits_for(run) == "signal" else str(run["retry_at"])
 
 
 def step_took(step: Row) -> str:

@@ -21,7 +21,7 @@ from rota.sched.model.hosted_tasks import handler_text, shown_args, task_of
 from rota.sched.model.limits import key_text
 from rota.sched.model.limits.held import is_untouched
 from rota.sched.model.order import behind_text, stuck_text
-from rota.sched.model.states import LISTED_STATES
+from rota.sched.model.states import STATES
 from rota.sched.model.steps import SHOWN_BYTES
 from rota.sched.model.waits import is_waiting
 from rota.sched.store.views import JOB_STATES, Filter, Row, RowKind
@@ -218,7 +218,6 @@ _ALL: dict[str, Callable[..., Any]] = {
     "is_waiting": is_waiting,
     "behind": behind_text,
     "order": rows.order_text,
-    "wakes_at": steps.wakes_at,
 }
 FILTERS = {name: _tolerant(each) for name, each in _ALL.items()}
 """The filters of the templates."""
@@ -227,7 +226,7 @@ FILTERS = {name: _tolerant(each) for name, each in _ALL.items()}
 # The functions below read the fields that identify a job or run in a list: its handler, its arguments, and its name or
 # key.
 
-_KINDS: dict[str, RowKind] = {**dict.fromkeys(JOB_STATES, "job"), **dict.fromkeys(LISTED_STATES, "run"), "dead": "dead"}
+_KINDS: dict[str, RowKind] = {**dict.fromkeys(JOB_STATES, "job"), **dict.fromkeys(STATES, "run"), "dead": "dead"}
 
 
 async def described(client: AsyncClient, rows: Sequence[Any]) -> list[Row]:

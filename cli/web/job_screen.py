@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from rota.cli.render.output import brief, cut
 from rota.cli.render.rows import failed_part
-from rota.cli.render.steps import end_of, left_out, steps_of, wakes_at
+from rota.cli.render.steps import end_of, left_out, steps_of
 from rota.cli.web.batches import batch, children
 from rota.cli.web.formats import described, run_id
 from rota.sched.base.durations import offset_text, rfc3339, seconds_between
@@ -146,7 +146,7 @@ def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
     """The events of a run in their order, each with the time since the run was due."""
     attempt, owner = run["attempt"], run["owner"]
     slept = any(map(is_sleep, run["errors"] or []))
-    # `ctx.sleep` and `ctx.wait_for` move `due_at` and `claimed_at` to the end of the wait. A step can move `due_at`,
+    # `ctx.sleep` and `ctx.wait_for` move `due_at` to the end of the wait. A step can move `due_at`,
     # too, and a redrive does. The timeline then starts at the scheduled time, which never moves.
     moved = slept or bool(run.get("lineage")) or bool(steps and run["begun_at"] and run["due_at"] > run["begun_at"])
     origin = run["scheduled_for"] if moved else run["due_at"]
@@ -201,9 +201,9 @@ def _breaks(run: Row, steps: Sequence[Row]) -> Iterator[Moment]:
 
 
 def _wake(run: Row) -> list[Moment]:
-    """The end of a run's latest sleep. A run that was cancelled in its sleep still has the time at which it would have woken."""
+    """The end of a run's latest sleep. A run that an earlier release has cancelled in its sleep still has its wake-up time."""
     if run.get("state") == "sleeping":
-        return [Moment(at, "the wait ends")] if (at := wakes_at(run)) else []
+        return [Moment(at, "the wait ends")] if (at := run["retry_at"]) else []
     end, claimed = end_of(run), run["claimed_at"]
     if not claimed or (end and claimed > end):
         return []

@@ -10,7 +10,7 @@ from prometheus_client import CollectorRegistry
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.exposition import choose_encoder
 from rota.sched.base.durations import seconds_between
-from rota.sched.model.states import LISTED_STATES
+from rota.sched.model.states import STATES
 lazy from rota.sched.store.status import StatusView
 
 NAMES = 100
@@ -33,7 +33,7 @@ class Collector:
         limits = sorted(view.limits, key=lambda limit: limit["held"], reverse=True)[:NAMES]
         held = {limit["name"]: limit["held"] for limit in limits}
         yield _gauges("rota_jobs", "Jobs that have not ended", "state", jobs)
-        yield _gauges("rota_runs", "Live runs", "state", dict.fromkeys(LISTED_STATES, 0) | view.runs)
+        yield _gauges("rota_runs", "Live runs", "state", dict.fromkeys(STATES, 0) | view.runs)
         yield GaugeMetricFamily("rota_dead_runs", "Dead runs", view.dead)
         yield GaugeMetricFamily("rota_parked_messages", "Messages that Rota could not use", view.parked)
         yield GaugeMetricFamily("rota_oldest_due_seconds", "Delay of the oldest due job", view.lag["oldest_due_s"])

@@ -9,7 +9,7 @@ from rota.cli.web.formats import described, kind, of_jobs, plain, target
 from rota.sched.base.errors import UsageError
 from rota.sched.client.lists import full_id
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
-from rota.sched.model.states import LISTED_STATES, OUTCOMES
+from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.model.waits import waits_for
 from rota.sched.store.views import LISTED_JOB_STATES, RECENT, Row, RowKind
 lazy from rota.cli.web.connections import Context, Desk, Query
@@ -39,7 +39,7 @@ class List(NamedTuple):
 
 
 LISTS = {
-    "live": List("run", lambda client: client.runs, "rota runs", LISTED_STATES, LIVE_FILTERS, ("retry", "cancel")),
+    "live": List("run", lambda client: client.runs, "rota runs", STATES, LIVE_FILTERS, ("retry", "cancel")),
     "ended": List(
         "history",
         lambda client: partial(client.runs, history=True),

@@ -20,7 +20,6 @@ from rota.sched.model.approvals import Approval, Decided, ToolCall, decision
 from rota.sched.model.filters import JOB_FILTERS, checked
 from rota.sched.model.request import SCOPE_LIMIT
 from rota.sched.model.steps import check_name, new_signal
-from rota.sched.model.waits import deadline_of
 from rota.sched.store.common.approvals import ApprovalWait, approval_waits
 from rota.sched.store.common.steps import send_signal
 from rota.sched.store.transaction import Steps, Transaction, transaction
@@ -114,11 +113,11 @@ def _key(run: Mapping[str, Any]) -> RunKey:
 
 
 def _is_open(wait: ApprovalWait, now: str) -> bool:
-    return wait.listens and now < wait.until
+    return wait.listens and (wait.until is None or now < wait.until)
 
 
 def _approval(run: Mapping[str, Any], wait: ApprovalWait, call: ToolCall) -> Approval:
-    times = wait.begun_at, deadline_of(wait.until)
+    times = wait.begun_at, wait.until
     return Approval(
         call.id, *wait.run, run["handler"], run["tenant"], call.tool, call.args, *times, wait.token, call.call_id
     )
@@ -147,7 +146,6 @@ def _answer(wait: ApprovalWait, call: ToolCall, given: Decision, *, duplicate: b
 
 
 def _too_late(wait: ApprovalWait, call: ToolCall, now: str) -> Refused:
-    why = (
-        f"its time ran out at {wait.until}, which denies it" if wait.until <= now else "its run no longer waits for it"
-    )
+    late = wait.until is not None and wait.until <= now
+    why = f"its time ran out at {wait.until}, which denies it" if late else "its run no longer waits for it"
     return Refused(f"the call of {call.tool} in approval {call.id} takes no decision, because {why}")

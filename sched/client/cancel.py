@@ -25,7 +25,7 @@ from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.names import find_handler, unknown
 from rota.sched.model.policy import stored_field
-from rota.sched.model.states import LISTED_STATES
+from rota.sched.model.states import STATES
 from rota.sched.store.common.changes.cancel_many import cancel_idle, target_of
 from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.sched.store.views import JOB_STATES, Filter, Page, Row, RowKind
@@ -67,7 +67,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     cancel = Canceller(store, change, borrowed)
     check_flags(everything=everything, dry_run=dry_run, members=members, schedules=schedules)
     check_callback(progress, "progress")
-    check_state(state, JOB_STATES + LISTED_STATES)
+    check_state(state, JOB_STATES + STATES)
     if limit is not None:
         check_count(limit, "limit")
     given = checked(which)
@@ -93,10 +93,10 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     kinds: list[RowKind] = []
     of_runs = [name for name in RUN_FILTERS if name not in JOB_FILTERS and which.get(name) is not None]
     in_line = state == "waiting" and not of_runs
-    if (state not in LISTED_STATES and not of_runs) or (in_line and "order_key" in given):
+    if (state not in STATES and not of_runs) or (in_line and "order_key" in given):
         kinds.append("job")
     if change.future_only:
-        _check_future_only(schedules=schedules, of_runs=[*of_runs, *([f"state {state}"] * (state in LISTED_STATES))])
+        _check_future_only(schedules=schedules, of_runs=[*of_runs, *([f"state {state}"] * (state in STATES))])
     elif state not in JOB_STATES:
         kinds.append("run")
     if not kinds:

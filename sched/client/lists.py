@@ -25,7 +25,7 @@ from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, Sel
 from rota.sched.model.hosted_tasks import name_of
 from rota.sched.model.job import JobRef
 from rota.sched.model.names import own_name, split_handler
-from rota.sched.model.states import LISTED_STATES, OUTCOMES
+from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.common.large_args import is_brief, whole
 from rota.sched.store.transaction import transaction
 from rota.sched.store.views import LISTED_JOB_STATES, CauseRow, DayRow, Filter, JobRow, Page, RowKind, RunRow
@@ -168,7 +168,7 @@ def of_runs(  # noqa: PLR0913 - the fields of the request
 ) -> Listing[RunRow]:
     """Lists live, dead or ended runs. Raises UsageError for an invalid argument."""
     check_flags(history=history)
-    check_state(state, LISTED_STATES + OUTCOMES)
+    check_state(state, STATES + OUTCOMES)
     chosen, history = _filter(checked(which), state, limit, recent=recent), history or day is not None
     if state == "dead" and day is not None:
         raise UsageError("dead runs are not part of a day's history: select them with since and until")
@@ -176,7 +176,7 @@ def of_runs(  # noqa: PLR0913 - the fields of the request
         return Listing("dead", replace(chosen, state=None))
     if name := only_of_dead(which):
         raise UsageError(f"only dead runs have a {name}: give the state dead, or search other runs by error")
-    if history and state in LISTED_STATES:
+    if history and state in STATES:
         raise UsageError(f"history has no {state} runs: leave out history, or give an outcome as the state")
     if day is not None:
         return _of_day(_date(day), chosen)

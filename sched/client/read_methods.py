@@ -114,7 +114,7 @@ class ReadMethods(Base):
     def runs(
         self,
         *,
-        state: State | Literal["sleeping"] | Outcome | None = None,
+        state: State | Outcome | None = None,
         history: bool = False,
         day: date | str | None = None,
         limit: int | None = None,

@@ -18,7 +18,6 @@ from rota.sched.base.stored_words import SERIES, Skip
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.needs import UNKNOWN
 from rota.sched.model.on_cancel import OUTCOMES, clean_up_id
-from rota.sched.model.states import SLEEPING
 from rota.sched.store.common.children import family
 from rota.sched.store.common.order import place_in_line
 from rota.sched.store.common.steps import shown
@@ -81,7 +80,7 @@ def _with_progress(run: Any) -> Any:
         case {"error": dict(error), **rest} if run["state"] == "running":
             return run | {"progress": rest, "errors": [*(run["errors"] or []), error | {"at": rest["at"]}]}
     match run["errors"]:
-        case [*_, {"type": "Sleep", "progress": str(report), "at": at}] if run["state"] == SLEEPING:
+        case [*_, {"type": "Sleep", "progress": str(report), "at": at}] if run["state"] == "sleeping":
             return run | {"progress": json.loads(report) | {"at": at}}
     return run
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from datetime import date, datetime
-from typing import Any, Literal, Unpack
+from typing import Any, Unpack
 
 from rota.sched.base.ids import RunKey
 from rota.sched.base.user_warnings import warn_user
@@ -148,7 +148,7 @@ class WriteMethods(Base):
         reason: str | None = None,
         everything: bool = False,
         schedules: bool = False,
-        state: JobState | State | Literal["sleeping"] | None = None,
+        state: JobState | State | None = None,
         limit: int | None = None,
         dry_run: bool = False,
         progress: Callable[[Cancelled], object] | None = None,

@@ -88,7 +88,7 @@ class Standing(NamedTuple):
     """
 
     state: State | None
-    dispatch: int = 0
+    dispatch: int | None = None
     handler: str = ""
     fence: int | None = None
     owner: int | None = None

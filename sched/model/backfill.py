@@ -39,8 +39,6 @@ Runs that wait for a limit or for `overlap` (held runs) start in the order of th
 held, the store moves the due times of the backfilled runs behind it. A larger backfill moves further, and so has to
 move less often. If a postponed run may start before its new due time, its due time becomes the present.
 """
-GIVEN_TURN = -1
-"""The dispatch number of a held backfilled run that goes before the next tick of its schedule (`planning.Beside`)."""
 UNKNOWN = "unknown"
 _NO_RECORD = "history has no record of it, or lacks a later day, so it may have run"
 _SETTLED = {each: each for each in ("succeeded", "dead", ACTED_OUTSIDE)} | {str(state): "alive" for state in STATES}

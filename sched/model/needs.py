@@ -17,7 +17,7 @@ from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import loads
 from rota.sched.base.stored_words import NEEDS_JOB, through_chain, with_outcome
 from rota.sched.model.attempts import NEVER_CAME, NO_RESULT, result_of
-from rota.sched.model.states import SLEEPING, STATES
+from rota.sched.model.states import STATES
 lazy from rota.sched.model.job import ResultType
 
 MOST_MEMBERS = 100_000
@@ -28,7 +28,7 @@ ADDED = 2**31 - 1
 """The `place` of every member that was added with `ctx.add_members`. It is constant, so choosing it needs no lock."""
 UNKNOWN = "unknown"
 """The outcome of a member that the store no longer has, because its history was deleted."""
-OPEN = ("scheduled", "paused", SLEEPING, *STATES)
+OPEN = tuple(dict.fromkeys(("scheduled", "paused", "sleeping", *STATES)))
 """The states of a member that has neither ended nor died."""
 MEMBER_STATES = (*OPEN, "succeeded", "dead", "cancelled", "expired", "discarded", UNKNOWN)
 
@@ -68,7 +68,7 @@ class Branch(NamedTuple):
 class OpenEdge(NamedTuple):
     """An open edge, with the current state of its member.
 
-    state: one of OPEN, or `dead`. None if the member has ended. A member that is asleep is `retrying` here.
+    state: one of OPEN, or `dead`. None if the member has ended.
     seconds: the earliest time, in seconds from now, at which the member can end. A scheduler checks the waiter again
         then. None if the member cannot end until a scheduler has published a message for it.
     """

@@ -16,7 +16,6 @@ from typing import Any, Literal, NamedTuple
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.errors import UsageError
-from rota.sched.model.states import SLEEPING
 from rota.sched.model.steps import check_name
 from rota.sched.timing.schedule import Once, When
 
@@ -34,7 +33,7 @@ STUCK = {
     "dead": "is dead",
     "paused": "is paused",
     "delayed": "is delayed",
-    SLEEPING: "is asleep",
+    "sleeping": "is asleep",
     "needs": "waits for the jobs that it needs",
     "running": "is still running its code, or hangs",
     "retrying": "waits for a retry",
@@ -87,6 +86,7 @@ class Head(NamedTuple):
         For a sleeping run, its scheduled time, because a loop of short sleeps would otherwise never look stuck.
     paused_at: when the job or its queue was paused. None if neither is.
     queue: its queue. None if the job itself is paused.
+    due_at: None for a run that sleeps without a timeout.
     """
 
     order_key: str
@@ -94,7 +94,7 @@ class Head(NamedTuple):
     position: int
     followed: bool
     state: str | None
-    due_at: str
+    due_at: str | None
     since: str
     paused_at: str | None
     queue: str | None = None
@@ -106,9 +106,9 @@ def stuck(head: Head, now: str) -> tuple[str, float] | None:
         return None
     if head.paused_at and head.state not in {"dead", "running"}:
         why, since = "paused", head.paused_at
-    elif head.state == SLEEPING and seconds_between(head.due_at, now) >= SLOW_SECONDS:  # its wait has ended
-        why, since = "queued", head.due_at
-    elif head.state in {"dead", "running", "needs", SLEEPING}:
+    elif head.state == "sleeping" and head.due_at and seconds_between(head.due_at, now) >= SLOW_SECONDS:
+        why, since = "queued", head.due_at  # its wait has ended
+    elif head.state in {"dead", "running", "needs", "sleeping"} or head.due_at is None:
         why, since = head.state, head.since
     elif head.state in {"behind", "scheduled"} and head.due_at > now:
         why, since = "delayed", head.since

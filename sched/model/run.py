@@ -4,7 +4,8 @@ A store locks the row of a run, reads it as a `Run`, applies a rule, and writes 
 UTC, so comparing the texts compares the times. The Postgres store has the same rules in SQL, because it moves hundreds
 of runs in one statement. The conformance suite and its state machine check that all stores behave alike.
 
-A live run is `waiting` for a scheduler or a worker, `running`, `retrying` later, or `held` until its limits have room.
+A live run is `waiting` for a scheduler or a worker, `running`, `retrying` later, `held` until its limits have room, or
+`sleeping` in a wait of its handler.
 
 A scheduler *claims* a due job by making a run for its *tick*, the time for which it was scheduled. The run's message
 carries a *dispatch number*, and only the latest number can start the run. A worker then *begins* an attempt, and gets a
@@ -76,7 +77,7 @@ class Member(NamedTuple):
 class Run(NamedTuple):
     """The stored state of a run, live or ended. JSON values are text.
 
-    dispatch: the number in the run's one valid message. 0 if it has none, or `backfill.GIVEN_TURN`.
+    dispatch: the number in the run's one valid message. None if it has none.
     scheduler: the scheduler that assigned the dispatch number.
     ready_at: a scheduler publishes the run at this time, with a new dispatch number. None if no publish is planned.
     waits_for: why the run has no message (`waits.py`). None if at most `ready_at` or `retry_at` holds it.
@@ -87,6 +88,7 @@ class Run(NamedTuple):
     unknown_since: when a worker first lacked the run's handler.
     limits: the limits that the run has to pass (`rota.sched.model.limits.gates`).
     backfill: who has backfilled the tick, and why it was missed.
+    given_turn_at: since when a held backfilled run goes before the next tick of its schedule (`planning.Beside`).
     paused_by, paused_reason, paused_at: the pause of a run whose job has no row to record it. A job that runs once
         loses its row when a scheduler claims it.
     app: the app whose code declares the run's schedule.
@@ -109,7 +111,7 @@ class Run(NamedTuple):
     expires_at: str | None = None
     catchup: bool = False
     missed: int | None = 0
-    dispatch: int = 0
+    dispatch: int | None = None
     scheduler: int | None = None
     ready_at: str | None = None
     audits: int = 0
@@ -140,6 +142,7 @@ class Run(NamedTuple):
     reported_handler: str | None = None
     order_key: str | None = None
     waits_for: WaitsFor | None = None
+    given_turn_at: str | None = None
 
     @property
     def key(self) -> RunKey:
@@ -163,25 +166,29 @@ class Run(NamedTuple):
         """Whether the run waits for its message, or for its retry."""
         return is_idle(self.live_state)
 
-    @property
-    def asleep(self) -> bool:
-        """Whether the run sleeps, or waits for a signal (`sched/model/steps.py`)."""
-        return self.retry_at is not None and self.retry_at == self.claimed_at and self.state == "retrying"
+    def sleeps_past(self, now: str) -> bool:
+        """Whether the run sleeps, and its wait has not ended yet (`sched/model/steps.py`)."""
+        return self.state == "sleeping" and (self.retry_at is None or self.retry_at > now)
 
     @property
     def asked_at(self) -> str:
         """The time of the run's tick, trigger or latest redrive. Steps and sleeps move `due_at`, but not this time."""
         return min(self.due_at, json.loads(self.lineage)[-1]["at"] if self.lineage else self.scheduled_for)
 
-    def sleeping_until(self, at: str) -> Run:
-        """Puts a run that has no message to sleep until `at`, and resets its attempts.
+    def sleeping_until(self, at: str | None) -> Run:
+        """Puts a run that has no message to sleep until `at`, and resets its attempts. With None, it has no timeout.
 
         A sleeping run does not count against its limits, so `limits` is cleared. It stays only if it has an entry with
         the prefix JOB, which records that the run must not overlap other runs of its job, or of a job that it replaced.
         """
         limits = self.limits if f'["{JOB}' in (self.limits or "") else None
-        run = self._replace(retry_at=at, ready_at=at, claimed_at=at, due_at=at, expires_at=None)
-        return run._replace(attempt=0, losses=0, limits=limits)
+        run = self._replace(state="sleeping", waits_for="time" if at else "signal", retry_at=at, ready_at=at)
+        return run._replace(due_at=at or self.due_at, expires_at=None, attempt=0, losses=0, limits=limits)
+
+    @property
+    def _next_claim(self) -> str | None:
+        """The `claimed_at` of a run that a scheduler takes again. After a sleep, its claim counts from the end of its wait."""
+        return self.retry_at if self.state == "sleeping" else self.claimed_at
 
     def late(self, now: str) -> bool:
         """Whether it is too late to begin the run."""
@@ -191,29 +198,31 @@ class Run(NamedTuple):
 
     def dispatched(self, number: int, scheduler: int, now: str) -> Run:
         """A scheduler publishes the run. If the run was held, its claim counts from now."""
-        claimed_at = now if self.state == "held" else self.claimed_at
+        claimed_at = now if self.state == "held" else self._next_claim
         again = self._replace(state="waiting", dispatch=number, scheduler=scheduler, dispatched_at=now, waits_for=None)
-        return again._replace(fence=None, owner=None, retry_at=None, ready_at=None, claimed_at=claimed_at)
+        return again._replace(
+            fence=None, owner=None, retry_at=None, ready_at=None, claimed_at=claimed_at, given_turn_at=None
+        )
 
     def held(self, limits: str) -> Run:
         """The run waits until its limits have room."""
-        run = self._replace(state="held", waits_for="limit", limits=limits)
-        return run._replace(dispatch=0, fence=None, owner=None, retry_at=None, ready_at=None)
+        run = self._replace(state="held", waits_for="limit", limits=limits, claimed_at=self._next_claim)
+        return run._replace(dispatch=None, fence=None, owner=None, retry_at=None, ready_at=None, given_turn_at=None)
 
     def withdrawn(self, now: str) -> Run:
         """Invalidates the run's message. The run returns to the schedulers, and has to pass its limits again."""
         state = "waiting" if self.state == "held" else self.state
-        return self._replace(
-            state=state, waits_for=None, dispatch=0, ready_at=max(now, self.retry_at or now), limits=None
-        )
+        run = self._replace(state=state, waits_for=None, given_turn_at=None)
+        return run._replace(dispatch=None, ready_at=max(now, self.retry_at or now), limits=None)
 
     def hastened(self, now: str) -> Run:
         """A user ends the wait for a retry. The delayed message is no longer valid, and the run passes its limits again."""
         return self._replace(
-            dispatch=0, retry_at=min(now, self.retry_at or now), ready_at=min(now, self.ready_at or now)
+            dispatch=None, retry_at=min(now, self.retry_at or now), ready_at=min(now, self.ready_at or now)
         )
 
     def to_dispatch(self) -> Dispatch:
+        assert self.dispatch is not None, "only a published run has a message"
         return Dispatch(self.dispatch, *self.key, self.queue, self.handler[:100], self.tenant and self.tenant[:100])
 
     def may_begin(self, dispatch: int, now: str) -> bool:
@@ -223,7 +232,7 @@ class Run(NamedTuple):
                 ready = True
             case "retrying":
                 ready = str(self.retry_at) <= now
-            case "running" | "held" | None:
+            case "running" | "held" | "sleeping" | None:
                 ready = False
             case _:
                 assert_never(state)
@@ -274,7 +283,7 @@ class Run(NamedTuple):
                 until = self.retry_at
             case "running":
                 until = lease_ends
-            case "waiting" | "held":
+            case "waiting" | "held" | "sleeping":
                 until = None
             case _:
                 assert_never(state)
@@ -308,7 +317,7 @@ class Run(NamedTuple):
         again = shifted(now, end.seconds)
         run = run._replace(owner=None, fence=None, attempt=self.attempt - (end.kind != "retry"))
         if end.redispatch:
-            run = run._replace(ready_at=again, dispatch=0)
+            run = run._replace(ready_at=again, dispatch=None)
         return (
             run._replace(state="waiting") if end.kind == "release" else run._replace(state="retrying", retry_at=again)
         )
@@ -321,9 +330,9 @@ class Run(NamedTuple):
     def ended(self, outcome: Outcome, reason: str | None, now: str) -> Run:
         """Ends the run, or makes it dead.
 
-        A sleeping run has its future wake-up time as its due time and claim time, so both are reset to its last begin.
+        A sleeping run may have a wake-up time in the future as its due time, so that is reset to its latest claim.
         """
-        run = self._replace(due_at=str(self.begun_at), claimed_at=self.begun_at) if self.asleep else self
+        run = self._replace(due_at=str(self.claimed_at)) if self.state == "sleeping" else self
         return run._replace(state=outcome, reason=reason, ended_at=now, waits_for=None, ready_at=None, retry_at=None)
 
     def expired(self, now: str) -> Run:
@@ -355,12 +364,12 @@ class Run(NamedTuple):
         return event, run._replace(state="waiting", owner=None, fence=None, ready_at=now, dispatch=self._kept_dispatch)
 
     @property
-    def _kept_dispatch(self) -> int:
+    def _kept_dispatch(self) -> int | None:
         """The dispatch number to keep when the run returns to the schedulers.
 
-        A run with limits gets 0: it no longer counts against them, so its old message must not begin it any more.
+        A run with limits keeps none: it no longer counts against them, so its old message must not begin it any more.
         """
-        return 0 if self.limits else self.dispatch
+        return None if self.limits else self.dispatch
 
     def recovered(
         self,
@@ -405,7 +414,7 @@ class Run(NamedTuple):
         """
         if self.late(now):
             return "expire"
-        if not self.idle or self.ready_at or self.waits_for:
+        if not self.idle or self.ready_at or self.dispatch is None:
             return None
         live, confirmed, _ = members.get(self.scheduler or 0, Member())
         if live and self.dispatch > confirmed:
@@ -452,11 +461,11 @@ class Run(NamedTuple):
         if self.limits is None or only_alone(self.limits):
             return run
         again = max(shifted(now, pause_without_handler(after)), self.retry_at or "")
-        return run._replace(state="retrying", dispatch=0, retry_at=again, ready_at=again)
+        return run._replace(state="retrying", dispatch=None, retry_at=again, ready_at=again)
 
     def set_back(self, now: str) -> Run:
         """The store's clock was set back to `now`. A retry keeps its delay, counted from now. A sleep keeps its end."""
-        if self.asleep:
+        if self.state == "sleeping":
             return self
         latest = [each for each in json.loads(self.errors or "[]") if each.get("type") != "MessageLost"][-1:]
         failed = max([str(self.begun_at), *(str(error.get("at")) for error in latest)])
@@ -482,7 +491,7 @@ class Run(NamedTuple):
         computes the expiry again when the run gets the turn of its order key.
         """
         policy, own = self.policy, json.loads(self.policy or "{}")
-        if own.pop("expires", None) and any((step.ended_at or step.until) and not step.is_timer for step in steps):
+        if own.pop("expires", None) and any((step.ended_at or step.has_wait) and not step.is_timer for step in steps):
             policy = json.dumps(own, ensure_ascii=False) if own else None
         entry = {"at": now, "by": by, "died_at": self.ended_at, "reason": self.reason, "attempts": self.attempt}
         if args is not None:

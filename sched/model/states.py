@@ -11,16 +11,12 @@ reports each group that does not handle it. SQL takes its lists of states from t
 from collections.abc import Callable
 from typing import Literal, Never, assert_never, get_args
 
-State = Literal["waiting", "running", "retrying", "held"]
+State = Literal["waiting", "running", "retrying", "held", "sleeping"]
 Outcome = Literal["succeeded", "dead", "cancelled", "skipped", "expired", "discarded"]
 MemberKind = Literal["scheduler", "worker"]
 MemberState = Literal["live", "left", "dead"]
 
 STATES: tuple[State, ...] = get_args(State)
-SLEEPING = "sleeping"
-"""The state that lists show for a run that is asleep."""
-LISTED_STATES = (*STATES, SLEEPING)
-"""The states of live runs in lists. A run that sleeps or waits for a signal is stored as `retrying` (`sched/model/steps.py`)."""
 OUTCOMES: tuple[Outcome, ...] = get_args(Outcome)
 
 LOSSES_LIMIT = 3
@@ -36,19 +32,20 @@ The value lists the exceptions: the handlers that must not start twice. The loss
 
 TRANSITIONS: dict[str, tuple[tuple[str, ...], str]] = {
     "claim": (("job",), "waiting"),
-    "hold": (("job", "waiting", "retrying"), "held"),
+    "hold": (("job", "waiting", "retrying", "sleeping"), "held"),
     "skip": (("job",), "history:skipped"),
     "admit": (("held",), "waiting"),
     "begin": (("waiting", "retrying"), "running"),
-    "dispatch": (("waiting", "retrying"), "waiting"),
+    "dispatch": (("waiting", "retrying", "sleeping"), "waiting"),
     "succeed": (("running",), "history:succeeded"),
     "fail": (("running",), "retrying"),
     "snooze": (("running",), "retrying"),
+    "sleep": (("running",), "sleeping"),
     "release": (("running",), "waiting"),
     "lose": (("running",), "waiting"),
     "exhaust": (("running",), "dead"),
     "poison": (("running",), "dead"),
-    "cancel": (("job", "waiting", "running", "retrying", "held"), "history:cancelled"),
+    "cancel": (("job", "waiting", "running", "retrying", "held", "sleeping"), "history:cancelled"),
     "expire": (("waiting", "retrying", "held"), "history:expired"),
     "disclaim": (("waiting", "retrying"), "dead"),
     "unclaim": (("held", "waiting"), "job"),
@@ -73,7 +70,7 @@ def is_idle(state: State | None) -> bool:
     match state:
         case "waiting" | "retrying":
             return True
-        case "running" | "held" | None:
+        case "running" | "held" | "sleeping" | None:
             pass
         case _:
             of_later_release(state)
@@ -85,7 +82,7 @@ def is_queued(state: State) -> bool:
     match state:
         case "waiting" | "held":
             return True
-        case "running" | "retrying":
+        case "running" | "retrying" | "sleeping":
             pass
         case _:
             of_later_release(state)
@@ -93,9 +90,9 @@ def is_queued(state: State) -> bool:
 
 
 def is_pending(state: State | None) -> bool:
-    """Whether a run in this state is alive, but no worker executes it. It can expire, and a cancel ends it at once."""
+    """Whether a run in this state is alive, but no worker executes it. A cancel ends it at once."""
     match state:
-        case "waiting" | "retrying" | "held":
+        case "waiting" | "retrying" | "held" | "sleeping":
             return True
         case "running" | None:
             return False
@@ -106,7 +103,7 @@ def is_pending(state: State | None) -> bool:
 def is_admitted(state: State) -> bool:
     """Whether a run in this state has passed its limits. It has to pass them again if they change."""
     match state:
-        case "waiting" | "running" | "retrying":
+        case "waiting" | "running" | "retrying" | "sleeping":
             return True
         case "held":
             return False
@@ -119,7 +116,7 @@ def takes_slot(state: State) -> bool:
     match state:
         case "waiting" | "running":
             return True
-        case "retrying" | "held":
+        case "retrying" | "held" | "sleeping":
             return False
         case _:
             assert_never(state)
@@ -131,7 +128,7 @@ def is_under_way(state: State) -> bool:
     It then blocks other runs of a job that forbids overlap.
     """
     match state:
-        case "running" | "retrying":
+        case "running" | "retrying" | "sleeping":
             return True
         case "waiting" | "held":
             return False

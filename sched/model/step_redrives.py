@@ -29,14 +29,14 @@ def resumed(steps: Collection[Step], name: str | None) -> Step | None:
     if not checkpoints or not all(row.call_of for row in rows):
         return None
     failure: dict[str, Any] = dict.fromkeys(("ended_at", "result", "until", "turn", "error", "attempts"))
-    return rows[0]._replace(checkpoint=checkpoints[-1], **failure)
+    return rows[0]._replace(checkpoint=checkpoints[-1], waits_for=None, **failure)
 
 
 def has_work(row: Step) -> bool:
     """Whether a row has a result, a signal, a checkpoint or children, or was cancelled midway. Errors and timeouts are no work."""
     if row.is_timer or row.is_note:
         return False
-    finished = row.ended_at and not row.call_of and (row.until is None or row.signal_name)
+    finished = row.ended_at and not row.call_of and (not row.has_wait or row.signal_name)
     return bool(finished or row.call_id or row.checkpoint or row.is_cancelled)
 
 
@@ -51,7 +51,7 @@ def steps_past(call: Step, steps: Collection[Step], errors: Sequence[Any] | None
     later = [step for step in steps if not step.is_timer and (step.after_turn or 0, step.number) > (began, call.number)]
     if all(isinstance(last, dict) and last.get("step") in open_calls for last in (errors or [])[-1:]):
         later = [step for step in later if (step.after_turn or 0) > began]
-    return later + [step for step in steps if step.until and not (step.ended_at or step.step_name[0] == " ")]
+    return later + [step for step in steps if step.has_wait and not (step.ended_at or step.step_name[0] == " ")]
 
 
 def _first_outcome(steps: Collection[Step], name: str) -> Step | None:

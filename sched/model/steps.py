@@ -12,9 +12,8 @@ A row whose name begins with a space is not a result or a wait. Users cannot giv
 - The notes CHECKPOINTED and BY_NAME, which say what a resume may leave out.
 - A note of 0.6 or 0.7 that a step has begun in an `except` block. It has the name of call 0, and only a redrive reads it.
 
-While a run waits it is *asleep*: its state is `retrying`, it has no message, and both `retry_at` and `claimed_at` are
-its future wake-up time. The schedulers' search for lost runs reads only runs that were claimed in the past, so it skips
-sleeping runs.
+While a run waits, its state is `sleeping`, and it has no message. It wakes at its `retry_at`. Without a timeout, it has none, and its
+`waits_for` is `signal`. Otherwise that is `time`. The schedulers' search for lost runs skips the runs that have a `waits_for`.
 """
 
 import hashlib
@@ -26,6 +25,7 @@ from typing import Literal, NamedTuple
 
 from rota.sched.base import plain_json
 from rota.sched.base.arguments import check_text, quoted
+from rota.sched.base.durations import shifted
 from rota.sched.base.errors import Conflict, NotFound, Refused, UsageError
 from rota.sched.base.ids import new_job_id
 from rota.sched.base.json_schema import check_json
@@ -50,6 +50,7 @@ class Step(NamedTuple):
     number: its place in the order in which the run's steps have begun.
     ended_at: None while it waits.
     until, signals: the timeout of a wait, and the signals that end it earlier. None for a step that calls a function.
+    waits_for: `signal` for a wait without a timeout, which has no `until`. Otherwise None.
     signal_name: the signal that has ended the wait. Its value is the result.
     turn: its place in the order in which the handler gets the outcomes. None in a row of version 0.5.
     after_turn: the highest turn that the handler had got when the step began. Later outcomes cannot have affected it.
@@ -78,6 +79,22 @@ class Step(NamedTuple):
     call_id: str | None = None
     fingerprints: str | None = None
     timed_out: bool | None = None
+    waits_for: Literal["signal"] | None = None
+
+    def waiting(self, begun_at: str, timeout: float | None) -> Step:
+        """The step as a wait whose timeout counts from `begun_at`."""
+        if timeout is None:
+            return self._replace(until=None, waits_for="signal")
+        return self._replace(until=shifted(begun_at, timeout), waits_for=None)
+
+    @property
+    def has_wait(self) -> bool:
+        """Whether it waits or has waited, with or without a timeout. The result of a function has not."""
+        return bool(self.until or self.waits_for)
+
+    def is_over(self, now: str) -> bool:
+        """Whether its timeout has passed."""
+        return self.until is not None and self.until <= now
 
     @property
     def name(self) -> str:
@@ -99,7 +116,7 @@ class Step(NamedTuple):
     @property
     def is_call(self) -> bool:
         """Whether a resume has to meet it. An open wait without `signals` is dormant: the run has gone to sleep without it."""
-        is_dormant = self.until and self.signals is None and not (self.call_of or self.ended_at)
+        is_dormant = self.has_wait and self.signals is None and not (self.call_of or self.ended_at)
         return not (self.is_timer or self.is_note or is_dormant)
 
     @property
@@ -245,17 +262,20 @@ def signalled(verdict: Verdict, job_id: str, tick: str | None, signal: NewSignal
     return Signalled(job_id, verdict == "duplicate")
 
 
-def deal(waits: Iterable[tuple[Sequence[str], str]], signals: Sequence[tuple[str, str]]) -> list[int | None]:
+def deal(waits: Iterable[tuple[Sequence[str], str | None]], signals: Sequence[tuple[str, str]]) -> list[int | None]:
     """Lets each wait in turn take the oldest signal that is left for it. Returns the index of each wait's signal.
 
-    waits: the signal names and the end of each open wait, in the order in which they have begun.
+    waits: the signal names and the timeout of each open wait, in the order in which they have begun.
     signals: the name and the time of each unread signal, oldest first.
     """
     left = defaultdict[str, deque[int]](deque)
     for n, (name, _) in enumerate(signals):
         left[name].append(n)
-    dealt = []
+    dealt: list[int | None] = []
     for names, until in waits:
         oldest = min((left[name][0] for name in names if left[name]), default=None)
-        dealt.append(None if oldest is None or signals[oldest][1] > until else left[signals[oldest][0]].popleft())
+        if oldest is None or (until and signals[oldest][1] > until):
+            dealt.append(None)
+        else:
+            dealt.append(left[signals[oldest][0]].popleft())
     return dealt

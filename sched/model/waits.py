@@ -7,14 +7,11 @@ find due rows. So one index serves all kinds of waiting. The stores write these 
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Any, Literal
+from typing import Any, Literal, cast
 
-from rota.sched.base.durations import rfc3339, shifted
+from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import UsageError
-from rota.sched.model.states import SLEEPING
 
-FOREVER = "9999-12-01T00:00:00.000000Z"
-"""The end of a wait without a timeout. A run that sleeps in such a wait has it as its `retry_at`."""
 BEHIND = "9999-12-29T00:00:00.000000Z"
 """The due time of a job that waits behind others with its order key."""
 NEEDS = "9999-12-30T00:00:00.000000Z"
@@ -48,10 +45,10 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
         needs = isinstance(row["policy"], dict) and "needs" in row["policy"]
         due = None if row["next_run_at"] == NEEDS else row["next_run_at"]  # without needs, it is the job's own time
         return "jobs" if needs else "limit" if row["held"] and not row.get("paused") else due_waits_for(due)
-    if row.get("waits_for") == "turn":
-        return "turn"
-    if row.get("state") in {SLEEPING, "retrying"}:
-        return "signal" if row["retry_at"] == FOREVER else "time"
+    if (stored := row.get("waits_for")) in {"turn", "signal"}:
+        return cast("WaitsFor", stored)
+    if row.get("state") in {"sleeping", "retrying"}:
+        return "time"
     # No scheduler has published it since its redrive or backfill, whose rate may delay it.
     if row.get("state") == "waiting" and row.get("ready_at") and (row.get("lineage") or row.get("backfill")):
         return "time"
@@ -96,13 +93,3 @@ def check_unreserved(time: datetime | None, what: str) -> None:
 def waiting_due(*, needs: object, order_key: str | None) -> str | None:
     """The due time to store for a new one-off job. None if it waits only for its time."""
     return NEEDS if needs else BEHIND if order_key else None
-
-
-def wait_end(now: str, timeout: float | None) -> str:
-    """The end to store for a wait that begins now."""
-    return FOREVER if timeout is None else shifted(now, timeout)
-
-
-def deadline_of(end: str | None) -> str | None:
-    """The time at which a wait with this stored end times out. None if it has no timeout."""
-    return None if end == FOREVER else end

@@ -240,6 +240,7 @@ def summary(  # noqa: PLR0913 - one for each part of the status
     age = round(seconds_between(newest["died_at"], now), 3) if newest else 0.0
     blocked = counted.get("blocked_keys", {}).get("longest", ())  # a third party's store may know only these
     counted.setdefault("stuck_keys", [{**each, "why": "dead", "stuck_s": 0.0} for each in blocked])
+    counted["runs"] = {state: n for state, n in counted["runs"].items() if n or state != "sleeping"}
     view = StatusView(
         now=now,
         members=[row for row in rows if row["state"] in {"live", "silent"}],

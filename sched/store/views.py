@@ -98,12 +98,12 @@ class RunRow(TypedDict):
 
     Only live runs have the fields from `dispatch` to `woken`. Dead runs have `reason` and `died_at`. Other ended runs have `reason`
     and the fields from `outcome` on. A sleeping run is `woken` once its wait has ended, until it resumes.
-    `waits_for` is None if the run waits at most for its `ready_at` or `retry_at`.
+    A sleep without a timeout has no `retry_at`. `waits_for` is None unless the run is held, sleeps, or waits for its turn.
     """
 
     job_id: str
     scheduled_for: str
-    state: State | Outcome | Literal["sleeping"]
+    state: State | Outcome
     handler: str
     queue: str
     tenant: str | None

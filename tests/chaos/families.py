@@ -17,7 +17,9 @@ if TYPE_CHECKING:
 
 FAILURES = ("children_lost", "children_twice", "children_misheard", "parents_asleep")
 """The figures that have to be 0."""
-ALIVE = "select args ->> 'path', job_id::text, claimed_at = retry_at from rota.run where handler in ('family', 'async_family')"
+ALIVE = (
+    "select args ->> 'path', job_id::text, state = 'sleeping' from rota.run where handler in ('family', 'async_family')"
+)
 
 
 def _tree(path: str) -> list[str]:

@@ -63,7 +63,7 @@ RUNNING_ON = COLUMNS + "join rota.member m on m.id = r.owner where r.state = 'ru
 WAITING_OF = (
     COLUMNS + "join rota.member m on m.id = r.scheduler where r.state = 'waiting' and m.state = 'live' and m.pid = %s"
 )
-OF_JOBS = COLUMNS + "where r.state in ('waiting', 'running', 'retrying') and r.job_id = any(%s::uuid[])"
+OF_JOBS = COLUMNS + "where r.state in ('waiting', 'running', 'retrying', 'sleeping') and r.job_id = any(%s::uuid[])"
 
 
 @dataclass

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 FAILURES = ("steps_lost", "steps_twice", "results_wrong", "asleep_for_good")
 """The figures that have to be 0."""
-ASLEEP = "select args ->> 'key' from rota.run where claimed_at = retry_at"
+ASLEEP = "select args ->> 'key' from rota.run where state = 'sleeping'"
 LOOK = 0.03
 """Seconds between two queries for the runs that are about to wait."""
 

@@ -176,7 +176,7 @@ def test_steps_that_are_lost_doubled_or_differ_from_their_results_and_runs_that_
     with Client.open(store_url) as client:
         client.submit(Call("flow", {"key": "asleep"}, "demo"))
         SimulatedScheduler(client).claim()
-    store.execute("update rota.run set state = 'retrying', retry_at = claimed_at")
+    store.execute("update rota.run set state = 'sleeping', waits_for = 'signal'")
     assert flows.findings() == {
         "steps_lost": ["lost/last"],
         "steps_twice": ["twice/block"],

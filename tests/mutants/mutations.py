@@ -617,7 +617,7 @@ MUTATIONS = (
     Mutation(
         "published-runs-ignore-a-new-limit",
         0,
-        (Edit(LIMITS, "r.dispatch <> 0) and (exists (", "true) and false and (exists ("),),
+        (Edit(LIMITS, "r.dispatch is not null) and (exists (", "true) and false and (exists ("),),
         (CONFORMANCE + "test_a_new_limit_applies_to_runs_that_are_already_published",),
     ),
     Mutation(
@@ -915,7 +915,7 @@ MUTATIONS = (
     Mutation(
         "a-lost-run-keeps-its-message-under-a-limit",
         0,
-        (Edit(LIMITS, "(r.ready_at is null or r.dispatch <> 0)", "r.ready_at is null"),),
+        (Edit(LIMITS, "(r.ready_at is null or r.dispatch is not null)", "r.ready_at is null"),),
         (CONFORMANCE + "test_the_message_of_a_lost_worker_does_not_begin_a_run_past_its_limit",),
     ),
     # Faults where features meet. The state machine has to find each of them with its fixed seeds.

@@ -18,6 +18,8 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.values import NewMember
 
+from tests.store.schema.test_former_waits_of_runs import check_sql_store
+
 __all__ = [
     "test_a_migration_waits_until_no_member_is_live",
     "test_a_new_store_equals_one_that_has_had_all_migrations",
@@ -26,6 +28,7 @@ __all__ = [
     "test_every_sender_may_submit_to_a_new_store_until_the_right_is_revoked",
     "test_many_hosts_can_migrate_at_once",
     "test_members_refuse_a_store_that_lacks_a_migration_of_the_same_schema_version",
+    "test_old_runs_and_steps_say_what_they_wait_for",
     "test_only_a_store_without_rights_gets_the_default_one",
     "test_the_schema_of_a_later_release_stays_as_it_is",
 ]
@@ -160,6 +163,11 @@ def test_a_migration_waits_until_no_member_is_live(new_url):
         house.bed.silence(old)
         house.store.migrate()
         assert rows(house.store)["rota_migration"] == [(migrate.LATEST,)]
+
+
+def test_old_runs_and_steps_say_what_they_wait_for(new_url):
+    with opened(new_url()) as house:
+        check_sql_store(house.store)
 
 
 def test_the_schema_of_a_later_release_stays_as_it_is(new_url):

@@ -69,7 +69,7 @@ def elapsed(tz: str, fits: Callable[[datetime], bool]) -> list[datetime]:
 
 
 NEXT = """select least((select min(next_run_at) from rota.job where not (paused or held)),
-  (select min(ready_at) from rota.run where state in ('waiting', 'retrying')))"""
+  (select min(ready_at) from rota.run where state in ('waiting', 'retrying', 'sleeping')))"""
 
 
 FREE = """select exists (select from rota.run where ready_at <= clock_timestamp()) or exists (

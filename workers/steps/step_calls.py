@@ -188,7 +188,8 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
             own = children[order.index(place)] if place < len(order) else None
             yield from _raise(steps, call, _result(call.name, own, outcomes_of(f"[{text}]")[0]))
         if done.awaited:
-            age, rest = seconds_between(done.row.begun_at, done.now), seconds_between(done.now, str(done.row.until))
+            age = seconds_between(done.row.begun_at, done.now)
+            rest = seconds_between(done.now, done.row.until) if done.row.until else math.inf
             why = (
                 f"{its} has {'timed out' if done.late else 'a failed child'}, and job {done.awaited} has not ended yet"
             )

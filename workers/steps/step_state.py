@@ -88,7 +88,7 @@ class StepState:
             if self.is_read:
                 return
             for row in sorted(rows, key=lambda row: row.number):
-                self._count += bool(row.ended_at or row.until) and not row.is_timer
+                self._count += bool(row.ended_at or row.has_wait) and not row.is_timer
                 self.bytes += len(row.result or "")
                 self.number, self.turn = row.number, max(self.turn, row.seen_at)
                 if row.call_of and row.checkpoint:
@@ -194,7 +194,7 @@ class StepState:
         """The row of a call that has no result."""
         row = call.row if call.row and (call.attempts or call.row.call_id) else Step("", 0, "", None)
         row = row._replace(step_name=call_name(call.name, call.occurrence), number=call.number, call_of=call.name)
-        return row._replace(after_turn=call.after_turn, checkpoint=None, until=None, signals=None)
+        return row._replace(after_turn=call.after_turn, checkpoint=None, until=None, waits_for=None, signals=None)
 
     # Requests.
 

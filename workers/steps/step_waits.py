@@ -93,4 +93,4 @@ def length_of(length: Any, what: str) -> float:
 
 def deadline(wait: Step) -> float:
     """When a wait that stays in the worker has timed out at the latest, on the monotonic clock."""
-    return time.monotonic() + seconds_between(wait.begun_at, str(wait.until))
+    return time.monotonic() + seconds_between(wait.begun_at, wait.until) if wait.until else math.inf

@@ -129,7 +129,7 @@ class Steps(StepState):
                 raise NoRetry(f"step {call.name!r} cannot begin, because the run has already used that name: {remedy}")
             self._used.add(call.name)
             (call.occurrence, call.stored, call.row), call.after_turn = journal.meet(call.name), journal.seen
-        if call.stored and (call.signals is None) != (call.stored.until is None):
+        if call.stored and (call.signals is None) == call.stored.has_wait:
             kind = "a wait or a call" if call.signals is None else "the result of a function"
             raise NoRetry(f"step {call.name!r} is stored as {kind}: give the new step another name")
 

@@ -89,7 +89,7 @@ class Waits:
             now, signals, ended = await run_awaited(steps.ask(Call("", awaited=True), request))
         finally:
             self.is_looking, self._look_at = False, time.monotonic() + parking.poll_seconds()
-        deadlines = {call: str(row.until) if (row := rows[call]) else "~" for call in waits}
+        deadlines = {call: row.until if (row := rows[call]) and row.until else "~" for call in waits}
         due: dict[Call | Timer, tuple[str, int]] = {}
         dealt = deal(((call.signals or (), deadlines[call]) for call in waits), signals)
         for call, signal in zip(waits, dealt, strict=True):

@@ -6,7 +6,7 @@ A run is *held* while it waits in the store for a limit, for an earlier run, or 
 
 import json
 from collections.abc import Iterator, Sequence
-from typing import Literal, assert_never
+from typing import assert_never
 
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.stalls import CONNECTION_LIMIT
@@ -45,7 +45,7 @@ def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] =
     job: the row of its schedule, if the caller also explains the schedule.
     steps: the stored steps of the job.
     """
-    state: State | Literal["sleeping"] = run["state"]
+    state: State = run["state"]
     stopped = is_stopped(run, job, status)
     if state != "running" and expires_first(run, status.now):  # no other remedy can start it any more
         late = Finding("too_late", say("too_late", run=run), do("show", target=run["job_id"]))
@@ -53,7 +53,7 @@ def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] =
     if waits_for(run) == "turn":  # `order.py` explains that
         return [*_paused(run, job), *_in_store(run, status, due=False)]
     match state:
-        case "sleeping" if run["retry_at"] <= status.now:
+        case "sleeping" if run["retry_at"] and run["retry_at"] <= status.now:
             woken = Finding("woken", say("woken_in_pause" if stopped else "woken", run=run))
             found = [*_in_store(run, status, due=True), woken]
         case "sleeping":

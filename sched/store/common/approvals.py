@@ -21,7 +21,7 @@ class ApprovalWait(NamedTuple):
     run: RunKey
     token: str
     begun_at: str
-    until: str
+    until: str | None
     listens: bool
     request: Request
 

@@ -16,7 +16,6 @@ from rota.sched.model.attempts import NEVER_CAME, NO_RESULT
 from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, outcome_text
 from rota.sched.model.edits import Pause
 from rota.sched.model.needs import ADDED, OPEN, Edge, paused_for
-from rota.sched.model.waits import wait_end
 from rota.sched.store.common.needs.graph import ANY_NUMBER, above, drop_children, left_of, parts_of
 from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, blocked_by_dead, summary
 from rota.sched.store.common.submit import all_or_none, submit_jobs
@@ -70,12 +69,12 @@ def decide_call(store: Store, key: RunKey, fence: int, calls: Calls) -> Steps[Ca
     if (now := (yield from store.lock_attempt(key, fence))) is None:
         return None
     wait, stored = calls.wait, next(iter((yield from store.steps_of(key, calls.row.step_name))), None)
-    row = stored or calls.row._replace(begun_at=now, until=wait_end(now, wait.seconds))
+    row = stored or calls.row._replace(begun_at=now).waiting(now, wait.seconds)
     if stored is None:
         if (yield from store.is_stopped(key)):  # the store ends the run as soon as it sleeps
             return Called(row)
         row = row._replace(call_id=(yield from _start(store, key, calls.jobs)))
-    row, call_id, late = row._replace(signals=[]), str(row.call_id), wait.over or str(row.until) <= now
+    row, call_id, late = row._replace(signals=[]), str(row.call_id), wait.over or row.is_over(now)
     found = None
     if late or not ((stored is None and calls.jobs) or (yield from store.still_open([call_id]))):
         found = yield from _outcomes(store, row, calls, late=late)

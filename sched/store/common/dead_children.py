@@ -7,7 +7,7 @@ from rota.sched.base.durations import seconds_between
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import has_failed_after_commit
 from rota.sched.model.refusals import Refusal, refusal
-from rota.sched.model.waits import deadline_of, is_just_redriven, wait_end
+from rota.sched.model.waits import is_just_redriven
 from rota.sched.store.common.children import rows_of
 from rota.sched.store.common.needs.graph import above, drop_children, has_finished_work, left_of, unfinished_below
 from rota.sched.store.views import Filter, Row
@@ -129,14 +129,12 @@ def reopen_calls(store: Store, runs: Collection[RunKey], due: str) -> Steps[list
 def _reopen(store: Store, parent: RunKey, call_id: str, due: str) -> Steps[list[RunKey]]:
     rows = yield from store.steps_of(parent)
     row = next(row for row in rows if row.call_id == call_id)
-    timeout = seconds_between(row.begun_at, deadline) if (deadline := deadline_of(row.until)) else None
+    timeout = seconds_between(row.begun_at, row.until) if row.until else None
     if row.error or (timeout is not None and not row.timed_out):
         below = sorted((yield from unfinished_below(store, call_id))) if timeout else []
         paced = (run["due_at"] for run in (yield from rows_of(store, "run", below)) if is_just_redriven(run))
-        until = wait_end(max([due, *paced]), timeout)
-        yield from store.write_wait(
-            parent, row._replace(error=None, attempts=None, begun_at=due, until=until), renews=False
-        )
+        row = row._replace(error=None, attempts=None, begun_at=due).waiting(max([due, *paced]), timeout)
+        yield from store.write_wait(parent, row, renews=False)
     _, ids = (yield from store.member_states(call_id, 2**31 - 1)).get("dead", (0, []))
     return [RunKey(run["job_id"], run["scheduled_for"]) for run in (yield from rows_of(store, "dead", ids))]
 

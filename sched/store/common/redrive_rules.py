@@ -12,7 +12,7 @@ from rota.sched.handlers.signature import check_args
 from rota.sched.model.attempts import has_acted_outside, has_failed_after_commit
 from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, DeadRow, Earlier, FormerKeys, Redrive
 from rota.sched.model.refusals import Refusal, refusal
-from rota.sched.model.states import LISTED_STATES
+from rota.sched.model.states import STATES
 from rota.sched.model.step_redrives import repeated
 from rota.sched.store.common.dead_children import callers_above, unfit_for_redrive
 from rota.sched.store.common.find_job import find_job
@@ -83,7 +83,7 @@ def leave(batch: DeadResult, keys: Sequence[RunKey], why: Refusal) -> None:
 
 def not_dead(key: RunKey, place: str | None) -> Refusal:
     """The refusal of a named run that is not dead. `place` is its state or outcome."""
-    if place in LISTED_STATES:
+    if place in STATES:
         return refusal("live", state=place, run=f"{key.job_id}@{key.scheduled_for}")
     return refusal("ended", outcome=place) if place else refusal("no_run")
 

@@ -17,7 +17,6 @@ from rota.sched.base.durations import shifted
 from rota.sched.base.ids import RunKey, id_range
 from rota.sched.base.storable import loads
 from rota.sched.model.steps import CANCELLED, NewSignal, Signalled, Step, Wait, signalled
-from rota.sched.model.waits import deadline_of, wait_end
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import drop_children
 from rota.sched.store.transaction import Steps, Transaction, transaction
@@ -53,13 +52,12 @@ def decide(store: Store, key: RunKey, fence: int, wait: Wait, asking: Asking | N
     """
     if (now := (yield from store.lock_attempt(key, fence))) is None:
         return None
-    until = wait_end(now, wait.seconds)
     stored = next(iter((yield from store.steps_of(key, wait.name))), None)
     if stored and stored.ended_at:
         return stored
-    step = stored or Step(wait.name, wait.number, now, None, until=until, after_turn=wait.after_turn)
+    step = stored or Step(wait.name, wait.number, now, None, after_turn=wait.after_turn).waiting(now, wait.seconds)
     step = step._replace(signals=wait.signals)
-    over = wait.over or str(step.until) <= now
+    over = wait.over or step.is_over(now)
     if asking:
         step = yield from collect(store, key, step, asking, over=over)
     elif wait.signals and (signal := (yield from store.take_signal(key, step))):
@@ -183,8 +181,6 @@ def shown(store: Store, job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[R
     for rows, name in ((steps, "result"), (signals, "value")):
         for row in rows:
             row[name] = row[name] and loads(row[name])
-    for row in steps:
-        row["until"] = deadline_of(row["until"])
     yield from _add_requests(store, job_id, [row for row in steps if row["signals"]])
     return steps, signals
 

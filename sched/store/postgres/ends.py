@@ -21,9 +21,8 @@ def to_history(rows: str, outcome: str, reason: str, **values: str) -> str:
 
 
 def cancelled_to_history(rows: str, reason: str) -> str:
-    """Ends runs that may be asleep. These have their wake-up time as their due time and claim, so they get their latest begin."""
-    awake = {at: f"case when {ASLEEP} then begun_at else {at} end" for at in ("due_at", "claimed_at")}
-    return to_history(rows, "'cancelled'", reason, **awake)
+    """Ends runs that may be asleep. These may have a wake-up time as their due time, so they get that of their latest claim."""
+    return to_history(rows, "'cancelled'", reason, due_at=f"case when {ASLEEP} then claimed_at else due_at end")
 
 
 def ticks_to_history(rows: str, outcome: str, reason: str, *, tick: str, due: str) -> str:

@@ -19,10 +19,10 @@ _OPEN = "w.job_id = s.job and w.scheduled_for = s.tick and w.ended_at is null"
 _UNREAD = "g.job_id = s.job and coalesce(g.scheduled_for = s.tick, true) and g.taken_by is null and g.sent_at <= {end}"
 _AWAITS = f"""exists (
   select from (select job_id as job, scheduled_for as tick, number, step_name, signals, until from rota.step where ended_at is null) s
-  where s.job = job_id and s.tick = scheduled_for and %(awaits)s = any(s.signals) and s.until > {{end}} and case
+  where s.job = job_id and s.tick = scheduled_for and %(awaits)s = any(s.signals) and (s.until > {{end}}) is not false and case
     when not exists (select from rota.signal g where {_UNREAD} and g.signal_name = any(s.signals)) then true
     when not exists (select from rota.step w where {_OPEN} and (w.number, w.step_name) < (s.number, s.step_name)
-      and %(awaits)s = any(w.signals) and w.until > {{end}}) then (
+      and %(awaits)s = any(w.signals) and (w.until > {{end}}) is not false) then (
       with recursive wait as materialized (
         select row_number() over (order by w.number, w.step_name) as n, w.signals, w.until from rota.step w where {_OPEN}
       ), unread as materialized (
@@ -30,9 +30,9 @@ _AWAITS = f"""exists (
       ), dealt (n, taken, awaits) as (
         select 0::bigint, array[]::bigint[], false
         union all
-        select w.n, d.taken || coalesce(g.n, 0), g.n is null and %(awaits)s = any(w.signals) and w.until > {{end}}
+        select w.n, d.taken || coalesce(g.n, 0), g.n is null and %(awaits)s = any(w.signals) and (w.until > {{end}}) is not false
         from dealt d join wait w on w.n = d.n + 1, lateral (
-          select min(n) as n from unread where signal_name = any(w.signals) and sent_at <= w.until and n <> all(d.taken)) g)
+          select min(n) as n from unread where signal_name = any(w.signals) and (sent_at <= w.until) is not false and n <> all(d.taken)) g)
       select bool_or(awaits) from dealt) end)"""
 """Whether a wait still needs a signal at the time `end`, after each open wait in turn has taken its oldest unread signal.
 

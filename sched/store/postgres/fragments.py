@@ -8,7 +8,7 @@ from rota.sched.model import waits
 from rota.sched.model.attempts import AFTER_COMMIT, KEPT, LOG, Death
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.policy import TIES
-from rota.sched.model.states import SLEEPING, STATES, State, is_idle, is_pending, states_that
+from rota.sched.model.states import STATES, State, is_idle, is_pending, states_that
 from rota.sched.store.protocol import MAX_PAUSE
 lazy from rota.sched.model.limits.gates import DIGEST, ESCAPED, JOB, KEY_JSON, KEY_LIMIT
 
@@ -103,11 +103,10 @@ def whole_policy(of: str, *, job: bool = False) -> str:
       else coalesce({of}.policy, '{{}}') || jsonb_strip_nulls(jsonb_build_object({pairs})) end"""
 
 
-ASLEEP = "claimed_at = retry_at"
-"""SQL that is true if a run sleeps. Its stored state is then `retrying`."""
+ASLEEP = "state = 'sleeping'"
 
 LAST_ACTIVE = f"case when {ASLEEP} then begun_at else claimed_at end"
-"""When a live run was last claimed. A sleeping run has the end of its wait in that column, so its latest begin counts."""
+"""When a live run was last claimed. For a sleeping run, its latest begin counts."""
 
 
 def with_error(errors: str, entry: str) -> str:
@@ -138,13 +137,9 @@ def state_that(belongs: Callable[[State], bool]) -> str:
 
 IDLE, PENDING = state_that(is_idle), state_that(is_pending)
 
-SHOWN_STATE = f"case when {ASLEEP} then '{SLEEPING}' else state end"
-"""SQL for the state of a live run in lists."""
-
 HELD = "waits_for = 'limit'"
 """SQL that is true if a run is held. It is the condition of the index run_held."""
 BEHIND = f"timestamptz '{waits.BEHIND}'"
-FOREVER = f"timestamptz '{waits.FOREVER}'"
 
 
 def job_waits_for(what: waits.WaitsFor, of: str = "") -> str:

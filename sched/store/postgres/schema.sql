@@ -82,7 +82,7 @@ create table rota.run (
   job_id uuid not null,
   scheduled_for timestamptz not null,
   part smallint not null,
-  state text not null constraint run_state check (state in ('waiting', 'running', 'retrying', 'held')),
+  state text not null constraint run_state check (state in ('waiting', 'running', 'retrying', 'held', 'sleeping')),
   -- Copied from the job.
   queue text not null,
   handler text not null,
@@ -107,10 +107,11 @@ create table rota.run (
                                             -- It is text, so that an index groups equal values, and finds them by prefix
   paced boolean not null default false,     -- one of its limits had a rate when it was published, so its begin has to record the start
   -- The message.
-  waits_for text,                           -- why the run has no message: 'limit' while it is held, and 'turn' while it waits behind its
-                                            -- order key after a redrive. Null if at most `ready_at` or `retry_at` holds it
+  waits_for text,                           -- why the run has no message: 'limit' while it is held, 'turn' while it waits behind its order
+                                            -- key after a redrive, and 'time' or 'signal' while it sleeps with or without a timeout.
+                                            -- Null if at most `ready_at` or `retry_at` holds it
   ready_at timestamptz,                     -- a scheduler gives the run a new dispatch number then; null if none is planned
-  dispatch bigint not null,                 -- the number in the run's one valid message; -1 if a held backfilled run has the turn
+  dispatch bigint,                          -- the number in the run's one valid message; null if it has none
   scheduler bigint,                         -- the member that gave this number
   dispatched_at timestamptz,                -- when the run last got a new number; for its first number, see claimed_at
   audits smallint not null default 0,       -- how often its message was assumed lost
@@ -122,19 +123,20 @@ create table rota.run (
   attempt integer not null default 0,       -- attempts spent, including the running one
   losses smallint not null default 0,       -- workers lost since the claim or redrive
   errors jsonb,                             -- an array, one entry for each failed or interrupted attempt
-  retry_at timestamptz,
+  retry_at timestamptz,                     -- when its retry is due, or its sleep ends
   checkpoint jsonb,                         -- the latest checkpoint of its attempts; if null, the table `run_checkpoint` may have one
   -- What users did to it.
   cancel_requested boolean not null default false,
   cancel_reason text,                       -- who cancelled it, and why
   lineage jsonb,                            -- an array, one entry for each redrive: when, by whom, and the cause of death
   backfill text,                            -- who has backfilled the tick, and why it was missed; null for other runs
+  given_turn_at timestamptz,                -- since when a held backfilled run goes before the next tick of its schedule
   paused_by text,                           -- who paused this held run, if its job has no row; otherwise null
   paused_reason text,
   paused_at timestamptz,
   primary key (job_id, scheduled_for),
   constraint run_owned check ((state = 'running') = (owner is not null and fence is not null)),
-  constraint run_retry check ((state = 'retrying') = (retry_at is not null))
+  constraint run_retry check (state = 'sleeping' or (state = 'retrying') = (retry_at is not null))
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02,
         autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0.1);
 -- `not valid`: Postgres checks every write, but has not scanned the rows that an upgraded store already had.
@@ -595,7 +597,8 @@ create table rota.step (                    -- the stored results of a run's ste
   begun_at timestamptz not null,
   ended_at timestamptz,                     -- null while it waits
   result text,                              -- JSON, exactly as the worker has written it
-  until timestamptz,                        -- the end of a wait; 9999-12-01 without a timeout
+  until timestamptz,                        -- the timeout of a wait
+  waits_for text,                           -- 'signal' for a wait without a timeout, which only a signal or its children end
   signals text[],                           -- the signals that end a wait earlier; empty for a sleep
   signal_name text,                         -- the one that has ended it
   checked_at timestamptz not null default clock_timestamp(),  -- once this is older than history is kept, housekeeping checks for the run

@@ -10,7 +10,7 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339, shifted
-from rota.sched.model.backfill import GIVE_WAY, GIVEN_TURN
+from rota.sched.model.backfill import GIVE_WAY
 from rota.sched.model.limits import gates, only_alone
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.run import Run, claimed, expiry, never_ran
@@ -29,7 +29,7 @@ _DUE_SCHEDULES = DUE.where(_j.is_schedule, _j.queue.in_(sa.bindparam("queues", e
     skip_locked=True
 )
 _LIVE = (_r.ended_at.is_(None), _r.job_id == sa.bindparam("job"))
-_SINCE = sa.case((t.asleep(_r), _r.scheduled_for), else_=_r.claimed_at).label("since")
+_SINCE = sa.case((_r.state == "sleeping", _r.scheduled_for), else_=_r.claimed_at).label("since")
 _OWN = sa.select(_r.scheduled_for, _r.state, _SINCE).where(*_LIVE, ~t.BACKFILLED).order_by(_r.scheduled_for)
 _ANY_BACKFILLED = sa.select(_r.job_id).where(*_LIVE, t.BACKFILLED).limit(1)
 _FIRST_HELD = sa.select(_r.scheduled_for).where(*_LIVE, t.BACKFILLED, _r.state == "held").order_by(_r.due_at).limit(1)
@@ -77,7 +77,7 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
     for job_id in ticks.yielding:
         for (tick,) in (yield Query(_FIRST_HELD, {"job": job_id})):
             first = yield from store.lock_free_runs(_r.job_id == job_id, _r.scheduled_for == tick)
-            yield from store.write(run._replace(dispatch=GIVEN_TURN) for run in first if run.state == "held")
+            yield from store.write(run._replace(given_turn_at=now) for run in first if run.state == "held")
     ids = {each.job_id for some in (ticks.moved, ticks.skipped, ticks.fired) for each in some}
     rows: list[Any] = yield Query(sa.select(t.job).where(j.id.in_(ids)))
     jobs, limits = {row.id: row for row in rows}, (yield from limits_of(store, rows))

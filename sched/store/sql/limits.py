@@ -27,7 +27,7 @@ _NAMED = _LIMITS.where(t.limit.c.name.in_(KEYS))
 _OPTIONS = sa.select(t.handler.c.name, t.handler.c.options, t.handler.c.declarations)
 _OPTIONS = _OPTIONS.where(t.handler.c.name.in_(KEYS))
 _SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", expanding=True)), _j.is_schedule)
-_HAS_MESSAGE = sa.or_(t.PUBLISHED, _r.dispatch != 0)
+_HAS_MESSAGE = sa.or_(t.PUBLISHED, _r.dispatch.is_not(None))
 """Selects runs that may have a valid message.
 
 A `ready_at` normally means that the run waits for a new message. But if the run has lost its worker, its old message

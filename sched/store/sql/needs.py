@@ -42,7 +42,7 @@ _UNDECIDED = sa.or_(_IS_OPEN, sa.and_(_e.outcome == "dead", _STATE != UNKNOWN, ~
 The outcome `dead` (failed for good) may be outdated by a redrive. But a waiter that already has a live run keeps seeing
 `dead` until the redriven member ends again.
 """
-_SHOWN = sa.case((_UNDECIDED, sa.func.coalesce(_SCHEDULED, _of_run(t.shown_state(_r)), UNKNOWN)), else_=_e.outcome)
+_SHOWN = sa.case((_UNDECIDED, sa.func.coalesce(_SCHEDULED, _of_run(_r.state), UNKNOWN)), else_=_e.outcome)
 _OPEN = sa.select(*_KEY, _e.regardless, _STATE, _of_run(_r.retry_at)).where(_IS_OPEN).limit(sa.bindparam("most"))
 _FIRST_OPEN = _OPEN.where(_e.waiter == sa.bindparam("waiter")).order_by(*_KEY)
 _HAS_OPEN = sa.select(_e.waiter).where(_IS_OPEN, _e.waiter == sa.bindparam("waiter")).limit(1)
@@ -144,7 +144,7 @@ def _open_edges(store: Base, rows: Sequence[Any]) -> Steps[list[OpenEdge]]:
     now, edges = (yield from store.now()) if any(row[-1] for row in rows) else "", []
     for *edge, state, retry_at in rows:
         seconds = max(seconds_between(now, retry_at), 0) if retry_at else 0
-        published = state in STATES and is_admitted(state)
+        published = state in STATES and is_admitted(state) and (retry_at or state != "sleeping")
         edges.append(OpenEdge._make((*edge, state if state in _NOT_ENDED else None, seconds if published else None)))
     return edges
 

@@ -63,12 +63,13 @@ def _heads() -> sa.Executable:
         (_j.needs.is_not(None), "needs"),
         (sa.or_(t.job_waits_for("turn"), _r.waits_for == "turn"), "behind"),
         (_j.id.is_not(None), "scheduled"),
-        (_r.ended_at.is_(None) | (_r.state == "dead"), t.shown_state(_r)),
+        (_r.ended_at.is_(None) | (_r.state == "dead"), _r.state),
     )
-    due = sa.func.coalesce(sa.func.nullif(_j.next_run_at, t.BEHIND), _j.scheduled_for, _r.due_at)
+    of_run = sa.case((_r.state == "sleeping", _r.retry_at), else_=_r.due_at)
+    due = sa.func.coalesce(sa.func.nullif(_j.next_run_at, t.BEHIND), _j.scheduled_for, of_run)
     since = sa.case(
         (_r.state == "dead", _r.ended_at),
-        (t.asleep(_r), _r.scheduled_for),
+        (_r.state == "sleeping", _r.scheduled_for),
         else_=sa.func.coalesce(_j.created_at, _r.begun_at, _r.due_at),
     )
     stored = ~t.PUBLISHED

@@ -16,7 +16,7 @@ from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.expect import Expected
 from rota.sched.model.filters import escaped
 from rota.sched.model.policy import from_columns
-from rota.sched.model.states import OUTCOMES, SLEEPING, STATES, is_idle, states_that
+from rota.sched.model.states import OUTCOMES, STATES, is_idle, is_pending, states_that
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check, read_only_check
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
@@ -114,7 +114,7 @@ def _paused_runs() -> sa.Select[Any]:
         "id": r.job_id,
         "next_run_at": sa.func.coalesce(
             sa.case((r.waits_for == "turn", t.BEHIND)),
-            sa.func.nullif(sa.func.coalesce(r.retry_at, r.due_at), t.FOREVER),
+            sa.case((r.waits_for == "signal", r.scheduled_for), else_=sa.func.coalesce(r.retry_at, r.due_at)),
             r.scheduled_for,
         ),
         "created_at": r.scheduled_for,
@@ -128,9 +128,9 @@ def _paused_runs() -> sa.Select[Any]:
 
 
 def _time(kind: RowKind, c: Any) -> Any:
-    """The time that `since` and `until` compare. A sleeping run has the end of its wait in `claimed_at`."""
+    """The time that `since` and `until` compare. For a sleeping run, its latest begin counts."""
     if kind == "run":
-        return sa.case((t.asleep(c), c.begun_at), else_=c.claimed_at)
+        return sa.case((c.state == "sleeping", c.begun_at), else_=c.claimed_at)
     return c.created_at if kind in {"job", "schedule"} else c.ended_at
 
 
@@ -151,10 +151,10 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
         where.append(t.job_is_waiting(c))
     elif which.state is not None:
         held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
-        where.append(t.shown_state(c) == which.state if held is None else held if which.state == "paused" else ~held)
+        where.append(c.state == which.state if held is None else held if which.state == "paused" else ~held)
     order = [c.next_run_at] if jobs else [at.desc(), c.scheduled_for.desc()]
     if kind == "run":
-        order = [t.asleep(c), c.claimed_at.desc(), c.scheduled_for.desc()]
+        order = [c.state == "sleeping", c.claimed_at.desc(), c.scheduled_for.desc()]
     if jobs and which.order_key is not None:
         order = [sa.select(t.order_place.c.position).where(t.order_place.c.job_id == c.id).scalar_subquery()]
     # All databases agree on the lower case of ASCII.
@@ -253,10 +253,9 @@ def status(store: Base) -> Steps[StatusView]:
     schedulers = [each for each in members if each["kind"] == "scheduler" and each["state"] == "live"]
     for each in members:  # every scheduler claims jobs of all partitions
         each["partitions"] = PARTITIONS if each in schedulers else 0
-    live = sa.select(t.shown_state(r).label("state"), r.begun_at).where(r.ended_at.is_(None)).subquery().c
-    states = sa.select(live.state, sa.func.count(), sa.func.min(live.begun_at)).group_by(live.state)
+    states = sa.select(r.state, sa.func.count(), sa.func.min(r.begun_at)).where(r.ended_at.is_(None)).group_by(r.state)
     runs = {state: (count, oldest) for state, count, oldest in (yield Query(states))}
-    waiting = sa.select(r.queue).where(r.ended_at.is_(None), ~t.asleep(r), r.state.in_(states_that(is_idle))).distinct()
+    waiting = sa.select(r.queue).where(r.ended_at.is_(None), r.state.in_(states_that(is_idle))).distinct()
     due = sa.case((sa.and_(~j.paused, ~j.held, j.next_run_at <= now), 1), else_=0)
     counted = sa.select(j.queue, sa.func.count(), sa.func.sum(sa.case((j.paused, 1), else_=0)), sa.func.sum(due))
     counted = counted.add_columns(sa.func.sum(sa.case((t.job_is_waiting(j), 1), else_=0)))
@@ -281,7 +280,7 @@ def status(store: Base) -> Steps[StatusView]:
         members=members,
         partitions={"owned": PARTITIONS * bool(schedulers), "unowned": PARTITIONS * (not schedulers)},
         jobs={"scheduled": totals[0], "paused": totals[1] + claimed, "due": totals[2], "estimated": False},
-        runs={state: runs.get(state, (0, None))[0] for state in (*STATES, *runs)},
+        runs={state: runs.get(state, (0, None))[0] for state in STATES},
         dead=sum(count for count, _ in dead.values()),
         queues=queues,
         due_s={queue: seconds for queue, seconds in due_s.items() if queue in going},
@@ -308,7 +307,7 @@ def _add_backlogs(queues: list[Row], due_jobs: Mapping[str, int], now: str) -> S
     """Adds `backlog`, `running` and `reached_at` to the rows of queues."""
     r = t.run.c
     due = (
-        r.state.in_(states_that(is_idle)),
+        r.state.in_(states_that(is_pending)),
         (r.ready_at <= now) | t.PUBLISHED & (sa.func.coalesce(r.retry_at, now) <= now),
     )
     due_runs = dict((yield Query(sa.select(r.queue, sa.func.count()).where(*due).group_by(r.queue))))
@@ -386,13 +385,12 @@ def _shown(
 ) -> Row:
     """A row with the columns of its kind, ready for JSON. `overdue` has the overdue jobs by id."""
     stored: Row = row._asdict() | {"policy": from_columns(row)}
-    if stored.get("state") == "retrying" and stored["retry_at"] == stored["claimed_at"]:
-        stored["state"] = SLEEPING
+    stored["dispatch"] = stored.get("dispatch") or 0
     more: Row = {
         "queue_paused": queue_paused,
         "overdue": (overdue or {}).get(stored.get("id", "")),
         "redrives": len(json.loads(stored.get("lineage") or "[]")),
-        "woken": stored.get("state") == SLEEPING and stored["retry_at"] <= now,
+        "woken": stored.get("state") == "sleeping" and bool(stored["retry_at"]) and stored["retry_at"] <= now,
         "outcome": stored.get("state"),
         "died_at": stored.get("ended_at"),
     }

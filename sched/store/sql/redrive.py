@@ -17,7 +17,6 @@ from rota.sched.model.job import INHERITED
 from rota.sched.model.names import split_handler
 from rota.sched.model.on_dead import jobs_for
 from rota.sched.model.run import Run, expiry
-from rota.sched.model.states import SLEEPING
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import all_rights
@@ -102,7 +101,7 @@ def named_dead(store: Base, keys: Sequence[RunKey], which: DeadFilter) -> Steps[
 
 def place_of(store: Base, key: RunKey) -> Steps[str | None]:
     run = (yield from store.runs_of([key])).get(key)
-    return None if run is None else SLEEPING if run.asleep else run.state
+    return None if run is None else run.state
 
 
 def _matching(which: DeadFilter, columns: Sequence[Any], limit: int | None = None) -> Steps[list[Any]]:

@@ -69,7 +69,7 @@ def pass_signals(
 
 def wake_run(store: Base, job_id: str) -> Steps[None]:
     runs, now = (yield from store.lock_runs(job=job_id)), (yield from store.now())
-    yield from store.write(run.sleeping_until(now) for run in runs if run.asleep and str(run.retry_at) > now)
+    yield from store.write(run.sleeping_until(now) for run in runs if run.sleeps_past(now))
 
 
 def revive_signals(ids: Sequence[str]) -> Steps[None]:

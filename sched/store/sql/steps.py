@@ -76,16 +76,18 @@ def keep_step(end: End, now: str) -> Steps[bool]:
 def fallen_asleep(run: Run, end: End, now: str) -> Steps[Run]:
     """Returns a locked run, whose attempt has just ended, as sleeping until the first of its waits ends."""
     times, names = [shifted(now, end.seconds)] if end.seconds else [], json.loads(str(end.sleeps))
+    endless = False
     for wait in map(_step, (yield Query(sa.select(t.step).where(t.of_run(t.step, run.key), _s.ended_at.is_(None))))):
         if wait.step_name in names:
             signalled = wait.signals and (yield Query(_open_signals(run.key, wait.signals)))
             over = wait.call_id and (yield Query(_CALLS_THAT_ARE_OVER.where(_s.call_id == wait.call_id)))
-            times.append(now if signalled or over else str(wait.until))
+            times += filter(None, [now if signalled or over else wait.until])
+            endless |= wait.waits_for is not None
         elif wait.signals is not None:
             yield Query(
                 sa.update(t.step).where(t.of_run(t.step, run.key), _s.step_name == wait.step_name).values(signals=None)
             )
-    return run.sleeping_until(max(now, min(times, default=now)))
+    return run.sleeping_until(max(now, min(times)) if times else None if endless else now)
 
 
 def steps_of(key: RunKey, name: str | None = None) -> Steps[list[Step]]:
@@ -95,7 +97,8 @@ def steps_of(key: RunKey, name: str | None = None) -> Steps[list[Step]]:
 
 def requests_of(runs: Sequence[RunKey]) -> Steps[list[tuple[Any, ...]]]:
     mine = (_g.job_id == _s.job_id) & (sa.func.coalesce(_g.scheduled_for, _s.scheduled_for) == _s.scheduled_for)
-    unread = _g.taken_by.is_(None) & (_g.signal_name == _s.step_name) & (_g.sent_at <= _s.until) & _s.ended_at.is_(None)
+    in_time = _s.until.is_(None) | (_g.sent_at <= _s.until)
+    unread = _g.taken_by.is_(None) & (_g.signal_name == _s.step_name) & in_time & _s.ended_at.is_(None)
     listens = (_s.ended_at.is_(None) & _s.signals.is_not(None)).label("listens")
     waits = sa.select(
         _s.job_id, _s.scheduled_for, _s.step_name, _s.begun_at, _s.until, listens, _s.checkpoint, _g.value
@@ -149,9 +152,7 @@ def _calls(rows: Sequence[Any]) -> list[ChildCall]:
 def wake_callers(store: Base, ids: Sequence[str]) -> Steps[None]:
     if rows := (yield from in_portions(_CALLS_THAT_ARE_OVER.where(_s.call_id.in_(KEYS)), ids)):
         (runs, _), now = (yield from store.free_runs_of({call.run for call in _calls(rows)})), (yield from store.now())
-        yield from store.write(
-            run.sleeping_until(now) for run in runs.values() if run.asleep and str(run.retry_at) > now
-        )
+        yield from store.write(run.sleeping_until(now) for run in runs.values() if run.sleeps_past(now))
 
 
 def clear_expiry(key: RunKey) -> Steps[None]:
@@ -176,7 +177,8 @@ def move_signals(key: RunKey, successor: str) -> Steps[None]:
 
 
 def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
-    for row in (yield Query(_open_signals(key, wait.signals or []).where(_g.sent_at <= wait.until))):
+    in_time = [_g.sent_at <= wait.until] if wait.until else []
+    for row in (yield Query(_open_signals(key, wait.signals or []).where(*in_time))):
         taken = sa.update(t.signal).where(_g.job_id == key.job_id, _g.signal_key == row.signal_key)
         yield Query(taken.values(taken_by=wait.step_name))
         return row.signal_name, row.value
@@ -213,7 +215,7 @@ def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) ->
     yield Query(
         sa.insert(t.signal), [{**new, "job_id": job_id, "scheduled_for": tick, "sent_at": now, "checked_at": now}]
     )
-    for run in (run for run in runs if run.asleep and str(run.retry_at) > now):
+    for run in (run for run in runs if run.sleeps_past(now)):
         waits = yield Query(
             sa.select(t.step).where(t.of_run(t.step, run.key), _s.ended_at.is_(None)).with_for_update(read=True)
         )
@@ -259,14 +261,14 @@ def awaiting(runs: Sequence[Any], name: str, now: str) -> Steps[list[Any]]:
     ids, found = sorted({run.job_id for run in runs}), []
     waits, unread = defaultdict[RunKey, list[Any]](list), defaultdict[str, list[Any]](list)
     for row in (yield from in_portions(_OPEN_WAITS, ids)):
-        waits[RunKey(row.job_id, row.scheduled_for)].append((json.loads(row.signals), row.until or ""))
+        waits[RunKey(row.job_id, row.scheduled_for)].append((json.loads(row.signals), row.until))
     for job_id, *signal in (yield from in_portions(_UNREAD, ids)):
         unread[job_id].append(signal)
     for run in runs:
         own, end = waits[RunKey(run.job_id, run.scheduled_for)], run.ended_at or now
         sent = [(each, at) for tick, each, at in unread[run.job_id] if tick in {None, run.scheduled_for} and at <= end]
         left = (wait for wait, signal in zip(own, deal(own, sent), strict=True) if signal is None)
-        if any(name in names and until > end for names, until in left):
+        if any(name in names and (until is None or until > end) for names, until in left):
             found.append(run)
     return found
 

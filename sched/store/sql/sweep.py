@@ -62,7 +62,7 @@ def _expired(now: str, lease: float, stall: float) -> Steps[list[int]]:
 def _recover(store: Base, dead: list[int], now: str, empty: Sequence[str], after: float) -> Steps[Swept]:
     """Recovers the runs that have lost their worker or their message, and ends those that are too late to begin."""
     m, counts, moved, deaths = t.member.c, Counter[str](), [], []
-    runs = yield from store.lock_free_runs(t.run.c.ended_at.is_(None), ~t.asleep(t.run.c), whole=False)
+    runs = yield from store.lock_free_runs(t.run.c.ended_at.is_(None), t.run.c.state != "sleeping", whole=False)
     rows = yield Query(sa.select(m.id, m.state, m.watermark))  # after the locks, so it has every run's worker
     members = {member: Member(state == "live", watermark) for member, state, watermark in rows}
     if gone := {run.owner for run in runs if run.state == "running" and not members.get(run.owner, Member()).live}:

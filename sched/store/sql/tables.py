@@ -14,11 +14,10 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.model import waits
-from rota.sched.model.backfill import GIVEN_TURN
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits import GATES_LIMIT
 from rota.sched.model.run import Run
-from rota.sched.model.states import SLEEPING, is_admitted, states_that
+from rota.sched.model.states import is_admitted, states_that
 from sqlalchemy.dialects.mysql import LONGTEXT
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.access import Right
@@ -150,7 +149,7 @@ job = _table(
 while a schedule waits for one of its runs to end.
 """
 
-_RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested"
+_RUN_REQUIRED = "state queue handler args due_at catchup audits attempt losses cancel_requested"
 run = _table(
     "run",
     "job_id scheduled_for",
@@ -219,7 +218,7 @@ step = _table(
     "job_id scheduled_for step_name",
     "number begun_at checked_at",
     "ended_at result until signals signal_name turn after_turn call_of error attempts checkpoint call_id fingerprints "
-    "timed_out",
+    "timed_out waits_for",
     sa.Index("rota_step_checked", "checked_at"),
     sa.Index("rota_step_call", "call_id"),
 )
@@ -297,7 +296,7 @@ PUBLISHED = run.c.ready_at.is_(None) & run.c.waits_for.is_(None)
 HAS_TURN = sa.or_(
     run.c.state.in_(states_that(is_admitted)) & PUBLISHED,
     run.c.begun_at.is_not(None),
-    run.c.dispatch == GIVEN_TURN,
+    run.c.given_turn_at.is_not(None),
 )
 """Whether a backfilled run goes before the next tick of its schedule (`planning.Beside`)."""
 MAY_OVERTAKE = run.c.limits.is_not(None) | run.c.order_key.is_not(None)
@@ -310,7 +309,7 @@ def of_run(table: sa.Table, key: RunKey) -> sa.ColumnElement[bool]:
     return sa.and_(table.c.job_id == key.job_id, table.c.scheduled_for == key.scheduled_for)
 
 
-BEHIND, FOREVER = waits.BEHIND, waits.FOREVER
+BEHIND = waits.BEHIND
 
 
 def job_waits_for(what: waits.WaitsFor) -> sa.ColumnElement[bool]:
@@ -320,13 +319,3 @@ def job_waits_for(what: waits.WaitsFor) -> sa.ColumnElement[bool]:
 
 def job_is_waiting(columns: Any) -> sa.ColumnElement[bool]:
     return sa.and_(columns.next_run_at.in_([waits.DUE[what] for what in waits.WAITING]), ~columns.paused)
-
-
-def asleep(columns: Any) -> sa.ColumnElement[bool]:
-    """The condition for `Run.asleep`."""
-    return sa.and_(columns.state == "retrying", columns.retry_at == columns.claimed_at)
-
-
-def shown_state(columns: Any) -> sa.ColumnElement[str]:
-    """The state of a run in lists."""
-    return sa.case((asleep(columns), SLEEPING), else_=columns.state)

@@ -73,7 +73,7 @@ def test_a_job_that_has_just_gone_to_sleep_again_is_stuck_since_its_time(line):
     line.submit(2)
     line.begin()
     line.end(1, "retry", seconds=600.0, redispatch=True)
-    line.place.sql(f"update {line.table('run')} set claimed_at = retry_at")
+    line.place.sql(f"update {line.table('run')} set state = 'sleeping', waits_for = 'time'")
     assert [each["stuck_s"] > 86_400 for each in line.client.status().stuck_keys] == [True]
 
 
@@ -99,7 +99,7 @@ def test_the_status_says_why_each_key_is_stuck(line, monkeypatch):
         line.end(n, "retry", seconds=600.0, redispatch=True)
     line.client.pause(line.jobs[3])
     line.place.sql(
-        f"update {line.table('run')} set claimed_at = retry_at, due_at = retry_at where order_key = 'asleep'"
+        f"update {line.table('run')} set state = 'sleeping', waits_for = 'time', due_at = retry_at where order_key = 'asleep'"
     )
     line.submit(10, order_key="delayed", when=after("1h"))
     line.submit(11, order_key="needs", needs=[line.jobs[5]])

@@ -2,7 +2,6 @@
 
 import pytest
 from rota.cli.web.job_screen import timeline
-from rota.sched.model.waits import FOREVER
 
 
 def at(microseconds):
@@ -44,8 +43,8 @@ def after_sleep(**run):
     ("wake", "more", "last"),
     [
         (at(9), {"state": "sleeping", "retry_at": at(9)}, ["the wait ends"]),
-        (FOREVER, {"state": "sleeping", "retry_at": FOREVER}, []),
-        (FOREVER, {"outcome": "cancelled", "ended_at": at(5)}, ["cancelled"]),
+        (at(1), {"state": "sleeping", "retry_at": None}, []),
+        (at(9), {"outcome": "cancelled", "ended_at": at(5)}, ["cancelled"]),
     ],
 )
 def test_the_end_of_a_sleep_is_neither_a_due_time_nor_a_claim(wake, more, last):

@@ -23,8 +23,9 @@ begin
       ' was replaced or has ended before this commit, so nothing would receive signal ', quote_literal(new.signal_name), ': see `rota show`');
   end if;
   moment := clock_timestamp();
-  for woken in update rota.run r set retry_at = moment, ready_at = moment, claimed_at = moment, due_at = moment
-  where r.job_id = new.job_id and coalesce(r.scheduled_for = new.scheduled_for, true) and r.claimed_at = r.retry_at and r.retry_at > moment
+  for woken in update rota.run r set waits_for = 'time', retry_at = moment, ready_at = moment, due_at = moment
+  where r.job_id = new.job_id and coalesce(r.scheduled_for = new.scheduled_for, true)
+    and r.state = 'sleeping' and (r.retry_at > moment) is not false
     and exists (select from rota.step s
       where s.job_id = r.job_id and s.scheduled_for = r.scheduled_for and s.ended_at is null and new.signal_name = any(s.signals))
     returning r.queue

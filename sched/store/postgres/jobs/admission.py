@@ -104,7 +104,7 @@ with x as materialized (
   where limits = any(%(gates)s::text[]) and waits_for is null and ready_at is null and {IDLE}
   order by 1, 2 for update skip locked
 )
-update rota.run r set ready_at = greatest(clock_timestamp(), r.retry_at), dispatch = 0, limits = null from x where {SAME_RUN}
+update rota.run r set ready_at = greatest(clock_timestamp(), r.retry_at), dispatch = null, limits = null from x where {SAME_RUN}
 """
 
 STATES = """
@@ -158,8 +158,8 @@ next as materialized (
 turn as materialized (
   select place, paused, limits, coalesce({gates("next", "id", "alone", batch=True)} = limits collate "C", false) as starts from next
 )
-update rota.run r set state = 'waiting', waits_for = null, dispatch = case when x.starts then nextval('rota.number') else 0 end,
-  scheduler = %(member)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,
+update rota.run r set state = 'waiting', waits_for = null, dispatch = case when x.starts then nextval('rota.number') end,
+  given_turn_at = null, scheduler = %(member)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,
   ready_at = case when not x.starts then clock_timestamp() end, limits = case when x.starts then r.limits end,
   paced = x.limits = any(%(paced)s::text[])
 from turn x where r.ctid = x.place and {FREE}

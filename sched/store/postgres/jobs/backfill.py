@@ -54,9 +54,9 @@ where to_char(d, 'YYYYMMDD') not in (select day from days) or to_char(d, 'YYYYMM
 # must not overlap, so the rule still holds if the schedule ends in between.
 ADD = f"""
 with added as (
-  insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN},
+  insert into rota.run (job_id, scheduled_for, part, state, {JOB_TO_RUN},
     due_at, claimed_at, ready_at, expires_at, catchup, backfill, limits)
-  select j.id, x.tick, j.part, 'waiting', 0, {columns(COPIED, "j")},
+  select j.id, x.tick, j.part, 'waiting', {columns(COPIED, "j")},
     x.due_at, x.ready_at, x.ready_at, {expires("x.due_at")}, true, x.backfill, j.limits
   from (select j.*, {gates("j", "j.id", ALONE)} as limits from rota.job j where j.id = %(id)s offset 0) j,
     unnest(%(tick)s::timestamptz[], %(due_at)s::timestamptz[], %(ready_at)s::timestamptz[], %(backfill)s::text[])

@@ -127,7 +127,7 @@ where {_MAY_BEGIN} and ({_PACED} or {_SUSPECT} or {_LARGE}) order by r.due_at
 """
 
 GIVE_BACK = f"""
-update rota.run r set ready_at = clock_timestamp(), dispatch = 0 from {_REFS} with ordinality x(id, tick, dispatch, n)
+update rota.run r set ready_at = clock_timestamp(), dispatch = null from {_REFS} with ordinality x(id, tick, dispatch, n)
 where {SAME_RUN} and r.dispatch = x.dispatch and r.{IDLE} and {FREE} returning x.n, pg_notify('{WAKE_CHANNEL}', '')::text
 """
 
@@ -167,7 +167,7 @@ with x as materialized (
 ),
 marked as (
   update rota.run r set unknown_since = coalesce(r.unknown_since, clock_timestamp()),
-    state = case when x.again is null then r.state else 'retrying' end, dispatch = case when x.again is null then r.dispatch else 0 end,
+    state = case when x.again is null then r.state else 'retrying' end, dispatch = case when x.again is null then r.dispatch end,
     retry_at = coalesce(x.again, r.retry_at), ready_at = coalesce(x.again, r.ready_at)
   from x where {SAME_RUN} and not x.dies and (r.unknown_since is null or x.again is not null)
 ),
@@ -209,7 +209,7 @@ select n, limits from gone where {DURABLE}
 # new one at `ready_at`.
 def _return(free: str) -> str:
     return f"""
-update rota.run r set dispatch = case when x.again then 0 else r.dispatch end,
+update rota.run r set dispatch = case when not x.again then r.dispatch end,
   state = case x.kind when 'release' then 'waiting' else 'retrying' end, owner = null, fence = null,
   attempt = r.attempt - case x.kind when 'retry' then 0 else 1 end,
   errors = {with_error("r.errors", "x.error")},
@@ -329,7 +329,7 @@ def begin(
             early[key] = Standing("waiting", dispatch, handler, seconds=waits[n], early=True)
         if back := [refs[n - 1] for n, seconds in waits.items() if seconds > MOMENT]:
             for n, _ in (yield Query(GIVE_BACK, _refs(back))):
-                early[back[n - 1][0]] = Standing("waiting", 0, early[back[n - 1][0]].handler)
+                early[back[n - 1][0]] = Standing("waiting", None, early[back[n - 1][0]].handler)
         begun += yield from _begin(sorted(refs[n - 1] for n, *_ in paced if n not in waits), params, counted=True)
     refs = _without(refs, {*early, *(run.key for run in begun)})
     begins = (yield from _refuse(begun, refs, handlers, unknown_after)) if refs else Begins(begun, {})
@@ -428,7 +428,7 @@ def _refuse(
     )
     died = deaths(row[:3] for row in rows if row[2])
     deferred = [RunKey(job_id, at) for job_id, at, reason, _ in rows if not reason]
-    refused |= {key: refused[key]._replace(state="retrying", dispatch=0, locked=False) for key in deferred}
+    refused |= {key: refused[key]._replace(state="retrying", dispatch=None, locked=False) for key in deferred}
     refused |= {key: refused[key]._replace(seconds=max(pause, refused[key].seconds)) for key, _ in unknown}
     refused |= {death.key: Standing(None) for death in died}
     return Begins(begun, refused, len(expired), died)

@@ -132,8 +132,8 @@ where id = %(id)s
 
 
 EXTRA = f"""
-insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN}, due_at, claimed_at, ready_at, expires_at)
-select id, %(at)s, part, 'waiting', 0, {JOB_TO_RUN}, %(at)s, %(at)s, %(at)s,
+insert into rota.run (job_id, scheduled_for, part, state, {JOB_TO_RUN}, due_at, claimed_at, ready_at, expires_at)
+select id, %(at)s, part, 'waiting', {JOB_TO_RUN}, %(at)s, %(at)s, %(at)s,
   %(at)s + make_interval(secs => (policy ->> 'expires')::float8)
 from rota.job where id = %(id)s
 """
@@ -146,7 +146,7 @@ select {tick("scheduled_for")}, {tick("begun_at")} from rota.run
 where job_id = %(id)s and scheduled_for = any(%(ticks)s::timestamptz[]) and state = 'retrying' order by scheduled_for for update
 """
 HASTEN = """
-update rota.run set dispatch = 0, retry_at = least(retry_at, clock_timestamp()), ready_at = least(ready_at, clock_timestamp())
+update rota.run set dispatch = null, retry_at = least(retry_at, clock_timestamp()), ready_at = least(ready_at, clock_timestamp())
 where job_id = %(id)s and scheduled_for = any(%(ticks)s::timestamptz[])
 """
 

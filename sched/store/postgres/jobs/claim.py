@@ -1,8 +1,8 @@
 """A scheduler's claims: one-off jobs that are due, and runs that are ready to be published again.
 
 POLL finds out what is due now and when something is due next. With many queues, PROBE first leaves out the empty ones.
-CLAIM turns due jobs into runs. READY takes the runs whose `ready_at` has come: redriven runs, retries and runs that lost
-their worker. CLAIM and READY give each run a *dispatch number*, which identifies its next message. But they *hold* the
+CLAIM turns due jobs into runs. READY takes the runs whose `ready_at` has come: redriven runs, retries, woken runs and runs
+that lost their worker. CLAIM and READY give each run a *dispatch number*, which identifies its next message. But they *hold* the
 runs that have limits: these wait unpublished until their limits have room (admission.py).
 
 The scheduler decides when each statement runs, and on which lanes (`sched/scheduler/claims.py`).
@@ -22,9 +22,9 @@ from rota.sched.model.attempts import Dispatch
 from rota.sched.store.lane_store import START, Hint, Most, Poll, Taken, Walk
 from rota.sched.store.postgres.fragments import (
     HELD,
-    IDLE,
     JOB_TO_RUN,
     LIVE_MEMBER,
+    PENDING,
     SAME_JOB,
     SAME_RUN,
     alone,
@@ -162,7 +162,7 @@ live as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, {JOB_TO_RUN},
     due_at, claimed_at, expires_at, limits, waits_for)
   select id, scheduled_for, part, case when limits is null or room then 'waiting' else 'held' end,
-    case when limits is null or room then nextval('rota.number') else 0 end, %(member)s, {JOB_TO_RUN},
+    case when limits is null or room then nextval('rota.number') end, %(member)s, {JOB_TO_RUN},
     next_run_at, now(), {expires("next_run_at")}, limits, case when limits is not null and not room then 'limit' end
   from (select *, {its_gates} as limits, {_HAS_ROOM if limits else "false"} as room from gone order by next_run_at, id offset 0) x
   on conflict do nothing
@@ -175,14 +175,14 @@ from me left join live on true
 
 # This also moves an old `claimed_at` forward, because the search for stuck runs skips old claims (ALIVE in
 # fragments.py). A new run can have an old `claimed_at` if an update created it in a caller's transaction that committed
-# late.
+# late. After a sleep, a run's claim counts from the end of its wait.
 READY = f"""
 with {LIVE_MEMBER},
 ready as materialized (
   select r.* from me cross join {_LANES} lane(part, queue, low) cross join lateral (
     select job_id as id, scheduled_for as tick, ready_at, queue, handler, tenant, args, predecessor from rota.run r
     where r.part = lane.part and r.queue = lane.queue and r.ready_at >= lane.low and r.ready_at <= now()
-      and r.{IDLE}
+      and r.{PENDING}
     order by r.ready_at limit %(per_lane)s for update skip locked) r
   limit %(limit)s
 ),
@@ -192,9 +192,10 @@ turn as materialized (
 ),
 given as (
   update rota.run r set state = case when x.limits is null then 'waiting' else 'held' end,
-    dispatch = case when x.limits is null then nextval('rota.number') else 0 end, scheduler = %(member)s, fence = null,
+    dispatch = case when x.limits is null then nextval('rota.number') end, scheduler = %(member)s, fence = null,
     owner = null, retry_at = null, ready_at = null, waits_for = case when x.limits is not null then 'limit' end,
-    dispatched_at = clock_timestamp(), limits = x.limits, claimed_at = greatest(r.claimed_at, case when r.attempt = 0 then now() - interval '1 min' end)
+    dispatched_at = clock_timestamp(), limits = x.limits, given_turn_at = null,
+    claimed_at = greatest(case when r.state = 'sleeping' then r.ready_at else r.claimed_at end, case when r.attempt = 0 then now() - interval '1 min' end)
   from turn x where {SAME_RUN} returning x.ready_at as was_ready, r.*
 )
 select now(), was_ready, limits, {DISPATCH}, false, {_ANY_LIMIT} from me left join given on true
@@ -242,7 +243,7 @@ def _take(statement: str, member: int, walk: Walk, most: Most, roomy: Collection
     rows = if_live(member, (yield Query(statement, params)))
     now, *_, full, any_limit = rows[0]
     runs = [(Dispatch(*run), due_at) for _, due_at, _, *run, _, _ in rows if due_at is not None]
-    held = [limits for _, _, limits, number, *_ in rows if number == 0]
+    held = [limits for _, due_at, limits, number, *_ in rows if due_at is not None and number is None]
     return Taken(now, runs, {row[2] for row in rows if row[2]}, held, full, any_limit)
 
 

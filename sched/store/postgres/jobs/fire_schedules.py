@@ -15,7 +15,7 @@ from datetime import datetime, timedelta
 from operator import itemgetter
 
 from rota.sched.model.attempts import Dispatch
-from rota.sched.model.backfill import GIVE_WAY, GIVEN_TURN
+from rota.sched.model.backfill import GIVE_WAY
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.states import follows_claim, is_admitted
 from rota.sched.store.common.needs.graph import cancel_children
@@ -93,8 +93,8 @@ where r.ctid = x.place
 """
 
 # Gives the turn to the first held backfilled run of each of these schedules.
-YIELD_TURN = f"""
-update rota.run r set dispatch = {GIVEN_TURN} from unnest(%(ids)s::uuid[]) j(id) cross join lateral (
+YIELD_TURN = """
+update rota.run r set given_turn_at = now() from unnest(%(ids)s::uuid[]) j(id) cross join lateral (
   select ctid as place from rota.run where job_id = j.id and backfill is not null and state = 'held'
   order by due_at limit 1 for update skip locked) x
 where r.ctid = x.place
@@ -117,7 +117,7 @@ with ticks as materialized (
 fired as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, {JOB_TO_RUN},
     due_at, claimed_at, expires_at, catchup, missed, waits_for, limits)
-  select id, at, part, case when free then 'waiting' else 'held' end, case when free then nextval('rota.number') else 0 end,
+  select id, at, part, case when free then 'waiting' else 'held' end, case when free then nextval('rota.number') end,
     %(member)s::bigint, {JOB_TO_RUN}, due_at, now(), {expires("due_at")}, catchup, n_missed,
     case when not free then 'limit' end, limits
   from (

@@ -28,7 +28,8 @@ select job_id, part, {JOB_TO_RUN}, scheduled_for, due_at, least(due_at, claimed_
 # Pauses or resumes held runs. With `again`, a run is no longer held, and a scheduler checks its limits again once it is
 # due. `claimed_at` moves to that time, because the search for stuck runs skips old claims (ALIVE in fragments.py).
 WRITE_HELD = """
-update rota.run r set limits = x.limits, dispatch = 0, paused_by = x.by, paused_at = x.at, paused_reason = x.reason,
+update rota.run r set limits = x.limits, dispatch = null, given_turn_at = null,
+  paused_by = x.by, paused_at = x.at, paused_reason = x.reason,
   state = case when x.again then 'waiting' else 'held' end, waits_for = case when not x.again then 'limit' end,
   ready_at = case when x.again then greatest(clock_timestamp(), r.due_at) end,
   claimed_at = case when x.again then greatest(clock_timestamp(), r.due_at) else r.claimed_at end
@@ -81,7 +82,7 @@ locked as materialized (
 noted as materialized (
   select job_id from rota.paused_run where job_id = any(array(select id from stopped)) for share skip locked
 )
-update rota.run r set state = 'held', waits_for = 'limit', ready_at = null, dispatch = 0, retry_at = null,
+update rota.run r set state = 'held', waits_for = 'limit', ready_at = null, dispatch = null, retry_at = null,
   limits = (case when x.id in (select id from locked union all select job_id from noted)
     then jsonb_set({_GATES}, '{{0}}', '"{NO_QUEUE}"') else {_GATES} end)::text
 from stopped x where {SAME_RUN} returning r.job_id::text, {tick("r.scheduled_for")}

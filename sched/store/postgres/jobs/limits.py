@@ -38,7 +38,7 @@ CLAIMS = "select id from rota.member where kind = 'scheduler' and state = 'live'
 WITHDRAW = f"""
 with x as materialized (
   select r.job_id as id, r.scheduled_for as tick, queue, handler, tenant, args, predecessor, state = 'running' as runs from rota.run r
-  where r.{ALIVE} and (r.ready_at is null or r.dispatch <> 0) and (exists (
+  where r.{ALIVE} and (r.ready_at is null or r.dispatch is not null) and (exists (
     select from rota.limits l where {covers("r")}
       and (l.name = %(name)s or strpos(coalesce(r.limits, ''), jsonb_build_array(l.name, {key_of("r")})::text) = 0))
     or r.limits is not null and exists (
@@ -47,7 +47,7 @@ with x as materialized (
   order by 1, 2 for update skip locked
 )
 update rota.run r set ready_at = case when not x.runs then greatest(clock_timestamp(), r.retry_at) end,
-  dispatch = case when x.runs then r.dispatch else 0 end, limits = case when x.runs then {gates("x", "x.id", alone("x"))} end
+  dispatch = case when x.runs then r.dispatch end, limits = case when x.runs then {gates("x", "x.id", alone("x"))} end
 from x where {SAME_RUN}
 """
 

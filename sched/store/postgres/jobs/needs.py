@@ -15,7 +15,6 @@ from rota.sched.store.postgres.fragments import (
     JOBS,
     NEEDS_NOTE,
     SAME_JOB,
-    SHOWN_STATE,
     TURNS,
     array,
     naming_at_commit,
@@ -35,10 +34,12 @@ _IN_A_NOTE = 200
 _IDS = "unnest(%(ids)s::uuid[]) x(id)"
 _KEY = "e.waiter, e.place, e.member"
 _AFTER = f"({_KEY}) > (%(waiter)s::uuid, %(place)s::int, %(member)s::uuid)"
-_RUN = "left join lateral (select state, retry_at from rota.run r where r.job_id = e.member limit 1) r on true"
+_RUN = (
+    "left join lateral (select state, retry_at, waits_for from rota.run r where r.job_id = e.member limit 1) r on true"
+)
 _NO_RUN = """(select case when j.paused then 'paused' else 'scheduled' end from rota.job j where j.id = e.member),
     (select 'dead' from rota.dead d where d.job_id = e.member limit 1)"""
-_STATE = f"coalesce((select {SHOWN_STATE} from rota.run r where r.job_id = e.member limit 1), {_NO_RUN})"
+_STATE = f"coalesce((select state from rota.run r where r.job_id = e.member limit 1), {_NO_RUN})"
 """The state of the member of edge `e`.
 
 Null if it has ended. One statement reads all tables, because a job moves between them.
@@ -84,7 +85,8 @@ def _of_each(where: str, rest: str) -> str:
 def _open(edges: str) -> str:
     return f"""
 select e.waiter::text, e.place, e.member::text, e.regardless, coalesce(r.state, {_NO_RUN}),
-  case when r.{state_that(is_admitted)} then greatest(extract(epoch from r.retry_at - clock_timestamp())::float8, 0) end
+  case when r.{state_that(is_admitted)} and r.waits_for is distinct from 'signal'
+    then greatest(extract(epoch from r.retry_at - clock_timestamp())::float8, 0) end
 from {edges} {_RUN}
 """
 
@@ -210,10 +212,10 @@ order by e.place, e.member
 _SCAN = f"""left join lateral (
   select * from (select jsonb_object_agg(id, state order by rank) as states, count(*) as found from ({{rows}} limit {MOST_MEMBERS}) x) y
   where {{wanted}} >= 20 and found < {MOST_MEMBERS} offset 0)"""
-_ALIVE = f"""
+_ALIVE = """
 select job_id as id, 'dead' as state, 1 as rank from rota.dead where job_id between g.low and g.high
 union all select id, case when paused then 'paused' else 'scheduled' end, 2 from rota.job where id between g.low and g.high
-union all select job_id, {SHOWN_STATE}, 3 from rota.run where job_id = g.low or job_id > g.low and job_id <= g.high
+union all select job_id, state, 3 from rota.run where job_id = g.low or job_id > g.low and job_id <= g.high
 """
 _ENDED = (
     "select job_id as id, outcome as state, ended_at as rank from rota.history where job_id between g.low and g.high"

@@ -7,13 +7,11 @@ a job that ends.
 from collections.abc import Collection, Mapping, Sequence
 
 from rota.sched.model.order import COUNTED, RETRY_SECONDS, SEARCHED, First, Head, Place
-from rota.sched.model.states import SLEEPING
 from rota.sched.store.postgres.fragments import (
     JOBS,
     RUNS,
     SAME_JOB,
     SAME_RUN,
-    SHOWN_STATE,
     TURNS,
     array,
     job_waits_for,
@@ -149,8 +147,8 @@ cross join lateral ({_FIRST}) p cross join lateral (
   select case when needs is not null then 'needs' when {job_waits_for("turn")} then 'behind' else 'scheduled' end,
     case when {job_waits_for("turn")} then scheduled_for else next_run_at end, created_at, case when paused then paused_at end, queue
   from rota.job where id = p.job_id
-  union all select case when {_RUN_IS_BEHIND} then 'behind' else {SHOWN_STATE} end, due_at,
-    case when {SHOWN_STATE} = '{SLEEPING}' then scheduled_for else coalesce(begun_at, due_at) end,
+  union all select case when {_RUN_IS_BEHIND} then 'behind' else state end, case when state = 'sleeping' then retry_at else due_at end,
+    case when state = 'sleeping' then scheduled_for else coalesce(begun_at, due_at) end,
     coalesce(paused_at, {NOTED.format("r", "paused_at")}),
     case when ready_at is not null or waits_for is not null then queue end from rota.run r where job_id = p.job_id
   union all select 'dead', due_at, died_at, null, queue from rota.dead where job_id = p.job_id

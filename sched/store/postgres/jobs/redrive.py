@@ -19,7 +19,6 @@ from rota.sched.store.postgres.fragments import (
     COPIED,
     FAILED_AFTER_COMMIT,
     JOB_TO_RUN,
-    SHOWN_STATE,
     WAKE_CHANNEL,
     brief,
     columns,
@@ -75,7 +74,7 @@ _LOCKED = """locked as materialized (
 
 _POLICY = """case when k.policy ? 'expires' and (
   select true from rota.step s where s.job_id = k.job_id and s.scheduled_for = k.scheduled_for
-    and coalesce(s.ended_at, s.until) is not null and not starts_with(s.step_name, ' timer ') limit 1
+    and num_nonnulls(s.ended_at, s.until, s.waits_for) > 0 and not starts_with(s.step_name, ' timer ') limit 1
 ) then nullif(k.policy - 'expires', '{}') else k.policy end"""
 """The policy of the redriven run `k`, as in `Run.redriven`."""
 _ORDER_OF_KEYS = "case when %(orders)s::text[] is null then k.json_order else (%(orders)s::text[])[k.n] end"
@@ -84,7 +83,7 @@ select d.args::text, d.policy::text, d.json_order from unnest(%(ids)s::uuid[], %
 left join rota.dead d on d.job_id = x.id and d.scheduled_for = x.tick order by x.n
 """
 
-# The dispatch number identifies a run's current message, and 0 matches none. A scheduler gives the run a new number
+# The dispatch number identifies a run's current message, so a redriven run has none. A scheduler gives it one
 # when it publishes the run. The run's due time and expiry count from the redrive. Only redriven runs leave `dead`: if
 # `run` already has a row for the same job and time, the dead row stays.
 REDRIVE = f"""
@@ -93,9 +92,9 @@ start as materialized (
   select greatest(clock_timestamp(), %(ready_from)s::timestamptz) as at
 ),
 again as (
-  insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN}, errors,
+  insert into rota.run (job_id, scheduled_for, part, state, {JOB_TO_RUN}, errors,
     lineage, due_at, claimed_at, ready_at, expires_at, catchup, missed, backfill, limits)
-  select k.job_id, k.scheduled_for, k.part, 'waiting', 0, {columns(COPIED, "k", json_order=_ORDER_OF_KEYS, args="coalesce(%(args)s::jsonb, k.args || %(arg)s::jsonb, k.args)", policy="t.policy")}, k.errors,
+  select k.job_id, k.scheduled_for, k.part, 'waiting', {columns(COPIED, "k", json_order=_ORDER_OF_KEYS, args="coalesce(%(args)s::jsonb, k.args || %(arg)s::jsonb, k.args)", policy="t.policy")}, k.errors,
     coalesce(k.lineage, '[]') || (
       jsonb_build_object('at', {tick("clock_timestamp()")}, 'by', %(by)s::text, 'died_at', {tick("k.died_at")},
         'reason', k.reason, 'attempts', k.attempt)
@@ -127,9 +126,9 @@ gone as (
 returning job_id::text, {tick("scheduled_for")}, ended_at
 """
 
-WHERE_IT_IS = f"""
+WHERE_IT_IS = """
 select coalesce(
-  (select {SHOWN_STATE} from rota.run where job_id = %(job_id)s and scheduled_for = %(scheduled_for)s),
+  (select state from rota.run where job_id = %(job_id)s and scheduled_for = %(scheduled_for)s),
   (select outcome from rota.history where job_id = %(job_id)s and scheduled_for = %(scheduled_for)s
    order by ended_at desc limit 1))
 """

@@ -63,11 +63,12 @@ _CALL_IS_OVER = "s.call_id is not null and (select true from rota.need e where e
 # replaced.
 FALL_ASLEEP = f"""
 with x as materialized (
-  select y.id, y.tick, y.waits, greatest(clock_timestamp(), (
+  select y.id, y.tick, y.waits, nullif(greatest(clock_timestamp(), (
     select min(case when exists (
       select from rota.signal g where {_OPEN_SIGNAL.format("y.id", "y.tick")} and g.signal_name = any(s.signals)
-    ) or {_CALL_IS_OVER} then '-infinity' else least(s.until, clock_timestamp() + make_interval(secs => nullif(y.most, 0))) end)
-    from rota.step s where s.job_id = y.id and s.scheduled_for = y.tick and s.ended_at is null and y.waits ? s.step_name)) as at
+    ) or {_CALL_IS_OVER} then '-infinity' else least(s.until, case when s.waits_for is not null then timestamptz 'infinity' end,
+      clock_timestamp() + make_interval(secs => nullif(y.most, 0))) end)
+    from rota.step s where s.job_id = y.id and s.scheduled_for = y.tick and s.ended_at is null and y.waits ? s.step_name)), 'infinity') as at
   from unnest(%s::uuid[], %s::timestamptz[], %s::jsonb[], %s::float8[]) y(id, tick, waits, most)
 ),
 dormant as (
@@ -75,7 +76,8 @@ dormant as (
   where s.job_id = x.id and s.scheduled_for = x.tick and s.ended_at is null and s.signals is not null and not x.waits ? s.step_name
 ),
 asleep as (
-  update rota.run r set retry_at = x.at, ready_at = x.at, claimed_at = x.at, due_at = x.at, expires_at = null, attempt = 0, losses = 0,
+  update rota.run r set state = 'sleeping', waits_for = case when x.at is null then 'signal' else 'time' end,
+    retry_at = x.at, ready_at = x.at, due_at = coalesce(x.at, r.due_at), expires_at = null, attempt = 0, losses = 0,
     limits = case when strpos(r.limits, '["{JOB}') > 0 then r.limits end
   from x where {SAME_RUN} and r.state = 'retrying' returning r.part, r.queue, x.at
 )
@@ -88,9 +90,9 @@ def waking(runs: str) -> str:
     """SQL that wakes the sleeping ones among some runs. `runs` is a FROM clause with their `job_id` and `scheduled_for`."""
     return f"""
 with woken as (
-  update rota.run r set retry_at = x.at, ready_at = x.at, claimed_at = x.at, due_at = x.at
+  update rota.run r set waits_for = 'time', retry_at = x.at, ready_at = x.at, due_at = x.at
   from (select job_id as id, scheduled_for as tick, (select clock_timestamp()) as at from {runs}) x
-  where {SAME_RUN} and {ASLEEP} and r.retry_at > x.at returning r.queue, x.at
+  where {SAME_RUN} and {ASLEEP} and (r.retry_at > x.at) is not false returning r.queue, x.at
 )
 select {naming_at_commit(RUNS, "queue", "min(at)")} from woken group by queue
 """
@@ -146,7 +148,7 @@ where {_UNREAD} and not exists (select from rota.signal o where o.job_id = %(to)
 """
 TAKE_SIGNAL = f"""
 update rota.signal set taken_by = %(step_name)s where job_id = %(id)s and key = (
-  select key from rota.signal g where {_UNREAD} and signal_name = any(%(signals)s) and sent_at <= %(until)s
+  select key from rota.signal g where {_UNREAD} and signal_name = any(%(signals)s) and (sent_at <= %(until)s) is not false
   order by sent_at, key limit 1)
 returning signal_name, value::text, json_order
 """
@@ -156,7 +158,7 @@ select s.job_id::text, {tick("s.scheduled_for")}, s.step_name, {tick("s.begun_at
 from unnest(%s::uuid[], %s::timestamptz[]) with ordinality x(id, tick, n)
 join rota.step s on s.job_id = x.id and s.scheduled_for = x.tick and s.call_of is null and s.checkpoint is not null
 left join rota.signal g on {_OPEN_SIGNAL.format("s.job_id", "s.scheduled_for")}
-  and g.signal_name = s.step_name and g.sent_at <= s.until and s.ended_at is null
+  and g.signal_name = s.step_name and (g.sent_at <= s.until) is not false and s.ended_at is null
 order by x.n, s.number, g.sent_at, g.key
 """
 _TAKEN = "job_id = %(id)s and coalesce(scheduled_for = %(tick)s, true) and taken_by = any(%(names)s)"

@@ -51,9 +51,11 @@ def latest(kind: RowKind, which: Filter) -> str:
         held = f"(select * from rota.run where {HELD} limit {RECENT})"
         waiting = (
             f"(select * from rota.run where waits_for = '{what}' order by ready_at limit {RECENT})"
-            for what in ("turn",)
+            for what in ("turn", "time", "signal")
         )
-        split = "now()" if which.until is None else "least(now(), %(until)s)"  # sleeping runs lie above it
+        split = (
+            "now()" if which.until is None else "least(now(), %(until)s)"
+        )  # the rate of a redrive puts runs above it
         others = (
             f"(select * from rota.run where waits_for is null and claimed_at {side} {split} order by claimed_at desc limit {RECENT})"
             for side in ("<=", ">")

@@ -15,7 +15,7 @@ from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.limits.held import PAUSED_PREFIX
-from rota.sched.model.states import SLEEPING, STATES
+from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.limits.find_turns import held_queues
@@ -27,11 +27,9 @@ from rota.sched.store.postgres.fragments import (
     ALIVE,
     BEHIND,
     CANCELLED_FOR,
-    FOREVER,
     HELD,
     JOB_TO_RUN,
     LAST_ACTIVE,
-    SHOWN_STATE,
     array,
     brief,
     job_is_waiting,
@@ -99,7 +97,7 @@ _WITH_PAUSED_RUNS = f"""(
   select id, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, paused, paused_by, paused_reason, paused_at,
     held, version, name, schedule, runs_left, changes, needs from {{jobs}}
   union all (select distinct on (job_id) job_id, {JOB_TO_RUN}, scheduled_for,
-    coalesce(case when run.waits_for = 'turn' then {BEHIND} end, nullif(coalesce(retry_at, due_at), {FOREVER}), scheduled_for),
+    coalesce(case when run.waits_for = 'turn' then {BEHIND} end, case when run.waits_for is distinct from 'signal' then coalesce(retry_at, due_at) end, scheduled_for),
     scheduled_for, true, coalesce(run.paused_by, p.paused_by),
     coalesce(run.paused_reason, p.paused_reason), coalesce(run.paused_at, p.paused_at),
     false, 1, null::text, null::jsonb, null::int, null::jsonb, null::text
@@ -121,8 +119,8 @@ LISTS = {
     "run": _List(
         "rota.run",
         at=LAST_ACTIVE,
-        order="claimed_at > now(), claimed_at desc, scheduled_for desc",
-        state=SHOWN_STATE,
+        order="state = 'sleeping' or claimed_at > now(), claimed_at desc, scheduled_for desc",
+        state="state",
         errors=ERROR_TEXTS,
     ),
     "dead": _List("rota.dead", at="died_at", order="died_at desc"),
@@ -137,7 +135,7 @@ LISTS = {
 
 _EXPRESSIONS = {
     "id": "id::text",
-    "state": SHOWN_STATE,
+    "dispatch": "coalesce(dispatch, 0)",
     "job_id": "job_id::text",
     "scheduled_for": tick("scheduled_for"),
     "unknown_since": tick("unknown_since"),
@@ -149,7 +147,7 @@ _EXPRESSIONS = {
     "progress": "(select report from rota.run_progress p where p.fence = x.fence)",
     "checkpoint_order": """case when checkpoint is not null then
         (select c.json_order from rota.run_checkpoint c where c.job_id = x.job_id and c.scheduled_for = x.scheduled_for) end""",
-    "woken": f"({SHOWN_STATE}) = 'sleeping' and retry_at <= clock_timestamp()",
+    "woken": "state = 'sleeping' and (retry_at <= clock_timestamp()) is true",
     "late_result": f"case when result = '{NO_RESULT}' then 'lost' end",
     "redrives": "case jsonb_typeof(lineage) when 'array' then jsonb_array_length(lineage) else 0 end",
 }
@@ -194,14 +192,17 @@ STATUS_DUE = f"select count(*)::int from (select from {_jobs(f'{_DUE} limit %(ea
 _WAITING = f"and {job_is_waiting('j')} limit %(each)s"
 STATUS_WAITING = f"select count(*)::int from (select from {_jobs(_WAITING)} limit %(each)s) x"
 STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each)s')} limit %(each)s) x"
-_RUN = f"{SHOWN_STATE} as state, queue, begun_at, {REACHED} as reached, coalesce(ready_at, retry_at) as at, waits_for"
+_RUN = f"state, queue, begun_at, {REACHED} as reached, coalesce(ready_at, retry_at) as at, waits_for"
 STATUS_RUNS = f"""
 select state, queue, count(*)::int, round(extract(epoch from clock_timestamp() - min(begun_at))::numeric, 3)::float8,
-  bool_or(claimed or state <> '{SLEEPING}'), count(*) filter (where coalesce(at <= (select clock_timestamp()), waits_for is null))::int,
+  bool_or(claimed or state <> 'sleeping'), count(*) filter (where coalesce(at <= (select clock_timestamp()), waits_for is null))::int,
   {tick("max(reached)")}
 from (
   select {_RUN}, true as claimed from rota.run where {ALIVE}
   union all select {_RUN}, true from rota.run where waits_for = 'turn'
+  union all select {_RUN}, true from rota.run where waits_for = 'time' and ready_at <= now()
+  union all (select {_RUN}, false from rota.run where waits_for = 'time' and ready_at > now() order by ready_at limit {COUNTED_ASLEEP + 1})
+  union all (select {_RUN}, false from rota.run where waits_for = 'signal' limit {COUNTED_ASLEEP + 1})
   union all (select {_RUN}, false from rota.run
     where claimed_at > (select clock_timestamp()) and waits_for is null order by claimed_at limit {COUNTED_ASLEEP + 1})) r
 group by state, queue
@@ -307,8 +308,8 @@ def status(store: Base) -> Steps[StatusView]:
         backlog[group.queue] += 0 if group.state == "running" else group.due
     held = yield from _count("run", HELD)
     runs["held"] = held.n
-    if many_asleep := runs[SLEEPING] > COUNTED_ASLEEP:
-        runs[SLEEPING] += max(0, (yield from _estimate("run")) - runs.total())
+    if many_asleep := runs["sleeping"] > COUNTED_ASLEEP:
+        runs["sleeping"] += max(0, (yield from _estimate("run")) - runs.total())
     queues = yield from _read(_QUEUE, QUEUES, {"counted": COUNTED_DEAD})
     deaths = [death for queue in queues if (death := queue.pop("last_death"))]
     walk = _Walk(owners, {member: stats.get("seen", {}) for member, stats in live.items()})

@@ -73,7 +73,7 @@ RUNS = f"""
 with x as materialized (
   select job_id as id, scheduled_for as tick, clock_timestamp() as now,
     greatest(begun_at, (jsonb_path_query_array(errors, '$[*] ? (!(@.type == "MessageLost")).at') ->> -1)::timestamptz) as failed
-  from rota.run where greatest(claimed_at, dispatched_at, ready_at, retry_at) > clock_timestamp() and ({ASLEEP}) is not true
+  from rota.run where greatest(claimed_at, dispatched_at, ready_at, retry_at) > clock_timestamp() and not {ASLEEP}
   order by 1, 2 for update skip locked
 ),
 y as materialized (

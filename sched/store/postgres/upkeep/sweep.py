@@ -189,7 +189,7 @@ _WORKER_GONE = f"(case when {_DRAINED} then {_WORKER_STOPPED} else {_WORKER_LOST
 # message must not begin it any more.
 REQUEUE = f"""{_LIVES_ON}
 update rota.run r set state = 'waiting', owner = null, fence = null, losses = losses + (not {_DRAINED})::int, attempt = attempt - 1,
-  dispatch = case when r.limits is null then r.dispatch else 0 end,
+  dispatch = case when r.limits is null then r.dispatch end,
   errors = {with_error("r.errors", _WORKER_GONE)}, ready_at = clock_timestamp() from x where {SAME_RUN} returning 1
 """
 
@@ -209,7 +209,7 @@ select {DEATH} from died
 _MESSAGE_LOST = "jsonb_build_object('attempt', r.attempt + 1, 'type', 'MessageLost', 'message', %(lost_message)s::text, 'interruption', true)"
 READY = f"""{_locked(_WAITING)}
 update rota.run r set ready_at = least(r.ready_at, greatest(clock_timestamp(), r.retry_at)),
-  dispatch = case when r.limits is null and not %(moved)s then r.dispatch else 0 end,
+  dispatch = case when r.limits is null and not %(moved)s then r.dispatch end,
   errors = {with_error("r.errors", _MESSAGE_LOST)}, audits = least(r.audits + %(doubts)s, {DOUBTS}) from x where {SAME_RUN} returning 1
 """
 
