@@ -101,8 +101,8 @@ from rota.job, (select gen_random_uuid() as id from generate_series(2, %s)) x
 COPY_BEHIND = f"""
 with x as materialized (select encode(int8send(0) || int8send(n), 'hex')::uuid as id, n from generate_series(2::bigint, %s) n),
 places as (insert into rota.order_place select id, 'blocked', (n + 1) * {GAP}, false from x)
-insert into rota.job (id, part, queue, handler, args, scheduled_for, next_run_at, created_at, order_key)
-select x.id, n & 63, queue, handler, args, scheduled_for, next_run_at, created_at, order_key from rota.job, x
+insert into rota.job (id, part, queue, handler, args, scheduled_for, waits_for, created_at, order_key)
+select x.id, n & 63, queue, handler, args, scheduled_for, waits_for, created_at, order_key from rota.job, x
 """
 ANY_IN_LINE = "select exists (select from rota.order_place where order_key < 'blocked')"
 SPAN = "select count(*), extract(epoch from max(ended_at) - min(claimed_at))::float8 from rota.history"

@@ -41,7 +41,7 @@ lazy from rota.sched.model.edits import Edited
 lazy from rota.sched.model.filters import split_pairs
 lazy from rota.sched.model.job import Call, JobRef
 lazy from rota.sched.model.names import find_handler
-lazy from rota.sched.model.waits import AWAITED, due_waits_for
+lazy from rota.sched.model.waits import AWAITED, waits_for
 lazy from rota.sched.timing.advice import advice
 lazy from rota.sched.timing.schedule import Schedule
 
@@ -277,7 +277,9 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
         values["queue"] = queue
         advise_queue(queue, client.run(client.store.handlers()))
     done = client.update(target, when, **change, **values)
-    words = f"{target}: {', '.join(_edited(done))}{common.still_paused(client, done.job_id)}"
+    waiting = None if done.due else client.get(done.job_id).job
+    awaited = AWAITED.get(waits_for(waiting)) if waiting else None
+    words = f"{target}: {', '.join(_edited(done, awaited))}{common.still_paused(client, done.job_id)}"
     if change["dry_run"]:
         output.report(asdict(done) | {"dry_run": True}, f"{words} (dry run: nothing has changed)")
         return
@@ -290,9 +292,8 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
         output.complain(f"earlier runs still wait in queue {old}. If no worker serves it, end them with `{cancel}`")
 
 
-def _edited(done: Edited) -> Iterator[str]:
+def _edited(done: Edited, awaited: str | None) -> Iterator[str]:
     yield f"version {done.version}" if done.changed else f"nothing to change, version {done.version}"
-    awaited = AWAITED.get(due_waits_for(done.due))
     yield f"waits for {awaited}, and runs at {done.next} at the earliest" if awaited else f"next at {done.next}"
     if later := done.next_ticks[1:]:
         yield f"then at {' and '.join(later)}"

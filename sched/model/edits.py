@@ -40,7 +40,7 @@ class Edited:
 
     version: the new version of the job.
     changed: False if the job already had these values, and `run_now` was not set.
-    next, due: the job's next tick, and the time when it is due.
+    next, due: the job's next tick, and the time when it is due. `due` is None while the job waits for other jobs or for its turn.
     runs: the number of ticks that were already due before the change and still run.
     skipped: the number of ranges of consecutive ticks that are skipped: they were already due, or their period has had its run.
     run: the extra run that `run_now` added.
@@ -52,7 +52,7 @@ class Edited:
     version: int
     changed: bool
     next: str
-    due: str
+    due: str | None
     runs: int = 0
     skipped: int = 0
     run: str | None = None

@@ -8,11 +8,11 @@ from rota.sched.base import submitter
 from rota.sched.base.errors import Conflict
 from rota.sched.base.shell import argument
 from rota.sched.base.stored_words import REPLACES
-from rota.sched.model import waits
 from rota.sched.model.policy import NO_POLICY, Duration, Policy, Retry
 from rota.sched.model.secret_requests import differs_only_in_key
 from rota.sched.timing.schedule import Once, Schedule, When
 lazy from rota.sched.model.steps import NewSignal
+lazy from rota.sched.model.waits import WaitsFor
 
 KEY_SECONDS = 7 * 86_400
 """The shortest lifetime of an idempotency key, in seconds. After it, the key holds while its job is scheduled, live or dead."""
@@ -227,9 +227,9 @@ class NewJob(NamedTuple):
     repeats: bool = False
 
     @property
-    def waiting_due(self) -> str | None:
-        """The due time to store for a one-off job. None if it waits only for its time."""
-        return waits.waiting_due(needs=self.policy.needs, order_key=self.order_key)
+    def waits_for(self) -> WaitsFor | None:
+        """The first thing for which the job waits, without a due time. None if it waits only for its time."""
+        return "jobs" if self.policy.needs else "turn" if self.order_key else None
 
     @property
     def family(self) -> list[NewJob]:

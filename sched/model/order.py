@@ -1,7 +1,7 @@
 """Order keys: the jobs of one key run one at a time, in the order in which their submits have committed. Pure.
 
 The jobs of a key form a *line*, and each job has a *place* in it. A submit locks the line until it commits, so the
-places follow the order of the commits. Every new job gets the due time BEHIND (`waits.py`), which is so far away that no scheduler
+places follow the order of the commits. Every new job waits for its turn (`waits.py`). It has no due time, so no scheduler
 claims it. A scheduler makes the first job of a line due, and that job keeps its place until it has ended. So claims,
 retries and limits need to know nothing about order.
 
@@ -65,7 +65,7 @@ class First(NamedTuple):
 
     last: the highest position that a job in this line has received.
     job_id: None if the line is empty.
-    state: `behind` while the job still has the due time BEHIND. It is `busy` once a scheduler has made it due, until
+    state: `behind` while the job still waits for its turn. It is `busy` once a scheduler has made it due, until
         its handler has ended.
     died: its place has the mark `died`, and the job was neither cancelled nor replaced.
     """

@@ -34,10 +34,8 @@ from rota.sched.model.steps import new_signal
 from rota.sched.model.submission import Submission as Submission  # noqa: PLC0414 - as `Options`
 from rota.sched.model.submission import Submittable as Submittable  # noqa: PLC0414 - as `Options`
 from rota.sched.model.submission import check_known
-from rota.sched.model.waits import check_unreserved
 from rota.sched.timing.advice import warn_of_exclusions
 from rota.sched.timing.schedule import Misfire, Once, Schedule, When, as_given
-from rota.sched.timing.ticks import next_tick
 lazy from rota.sched.timing.policies import DstGap, DstOverlap, Overlap
 
 SCOPE_LIMIT = 600
@@ -355,12 +353,6 @@ def check_when(when: object) -> None:
     """Raises UsageError unless a value is a time or schedule that a user may give."""
     if not isinstance(when, (Once, Schedule)):
         raise UsageError(f"when is {quoted(when)}: give at(...), after(...), cron(...) or every(...)")
-    if isinstance(when, Once):
-        check_unreserved(when.at, "at")
-    else:
-        check_unreserved(when.start, "start")
-        if when.start and when.start.year > 9000:  # spares other submits the time
-            check_unreserved(next_tick(when, when.start, when.start), "the tick after start")
 
 
 def check_expect(own: Policy, when: When | None) -> None:

@@ -516,7 +516,7 @@ def _inherited(row: object) -> dict[str, Any]:
 
 def never_ran(job: Any, outcome: Outcome, why: str, now: str, tick: str | None = None) -> Run:
     """Returns the history row for a tick that never ran: the job's next tick, or the first `tick` of a range."""
-    run = claimed(job, tick or job.scheduled_for, tick or job.next_run_at, now)
+    run = claimed(job, tick or job.scheduled_for, tick or job.next_run_at or job.scheduled_for, now)
     return run._replace(claimed_at=None).ended(outcome, why, now)
 
 

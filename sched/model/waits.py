@@ -6,19 +6,15 @@ find due rows. So one index serves all kinds of waiting. The stores write these 
 """
 
 from collections.abc import Mapping
-from datetime import datetime
 from typing import Any, Literal
 
-from rota.sched.base.durations import rfc3339, shifted
-from rota.sched.base.errors import UsageError
+from rota.sched.base.durations import shifted
 from rota.sched.model.states import SLEEPING
 
 FOREVER = "9999-12-01T00:00:00.000000Z"
 """The end of a wait without a timeout. A run that sleeps in such a wait has it as its `retry_at`."""
 BEHIND = "9999-12-29T00:00:00.000000Z"
-"""The due time of a job that waits behind others with its order key. A redriven run has it as its `ready_at`."""
-NEEDS = "9999-12-30T00:00:00.000000Z"
-"""The due time of a job that waits for other jobs."""
+"""The `ready_at` of a redriven run that waits behind others with its order key."""
 HELD = "9999-12-31T00:00:00.000000Z"
 """The `ready_at` of a run that a limit holds back on Postgres."""
 NEVER = HELD
@@ -36,21 +32,19 @@ turn: the end of the earlier jobs of its order key.
 signal: a signal or the end of a child, without a timeout.
 nothing: it is running, or on its way to a worker, or a due run that the pause of its job holds.
 """
-DUE: dict[WaitsFor, str] = {"jobs": NEEDS, "turn": BEHIND}
 READY: dict[WaitsFor, str] = {"turn": BEHIND, "limit": HELD}
-"""The due time of a job that waits for each of these, and the `ready_at` of such a run."""
+"""The `ready_at` of a run that waits for each of these."""
 AWAITED: dict[WaitsFor, str] = {"jobs": "other jobs", "turn": "its turn"}
-"""The words for each kind in DUE, as in `waits for its turn`."""
+"""The kinds in which a job has no due time, with their words, as in `waits for its turn`."""
 WAITING: dict[WaitsFor, str] = {"turn": "behind an order key"}
-"""The kinds in DUE that the status, the filters and the screens count as `waiting`, with the words of the console's count."""
+"""The kinds that the status, the filters and the screens count as `waiting`, with the words of the console's count."""
 
 
 def waits_for(row: Mapping[str, Any]) -> WaitsFor:
     """Says what a job or a live run waits for. `row` is its row in a list."""
     if "next_run_at" in row:
-        needs = isinstance(row["policy"], dict) and "needs" in row["policy"]
-        due = None if row["next_run_at"] == NEEDS else row["next_run_at"]  # without needs, it is the job's own time
-        return "jobs" if needs else "limit" if row["held"] and not row.get("paused") else due_waits_for(due)
+        # During a pause, no scheduler checks whether the run for which a schedule waits has ended.
+        return "time" if row["held"] and row["paused"] else row["waits_for"] or "time"
     if row.get("ready_at") == BEHIND:
         return "turn"
     if row.get("state") in {SLEEPING, "retrying"}:
@@ -72,28 +66,7 @@ def is_waiting(row: Mapping[str, Any]) -> bool:
 
 def with_waits_for(row: Mapping[str, Any]) -> dict[str, Any]:
     """The row of a job or live run as --json prints it."""
-    return {**row, "waits_for": row.get("waits_for") or waits_for(row)}
-
-
-def due_waits_for(due: str | None) -> WaitsFor:
-    """Says what a job waits for, given its stored due time."""
-    return next((what for what, its in DUE.items() if its == due), "time")
-
-
-def check_unreserved(time: datetime | None, what: str) -> None:
-    """Raises UsageError if a job with this due time would seem to wait for something else.
-
-    The whole second of each time in DUE is reserved, so a new kind can take one of its microseconds, which `rota.submit` refuses, too.
-    """
-    if time and time.year == 9999 and rfc3339(time.replace(microsecond=0)) in DUE.values():
-        raise UsageError(
-            f"{what} is {rfc3339(time)}, which Rota reserves for jobs that wait for others: give another time"
-        )
-
-
-def waiting_due(*, needs: object, order_key: str | None) -> str | None:
-    """The due time to store for a new one-off job. None if it waits only for its time."""
-    return NEEDS if needs else BEHIND if order_key else None
+    return {**row, "waits_for": waits_for(row)}
 
 
 def wait_end(now: str, timeout: float | None) -> str:

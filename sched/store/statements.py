@@ -59,6 +59,8 @@ class Statements(Protocol):
 
         The job is no longer paused if a scheduler had paused it. If its queue changes, its due time becomes now at the
         earliest. Schedulers read each queue forward by due time, and could miss a job that appears behind them.
+
+        A job without a due time gets none. A schedule no longer waits for the end of its run.
         """
 
     def settle_ticks(self, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
@@ -288,7 +290,7 @@ class Statements(Protocol):
     def submit(
         self, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
     ) -> Transaction[list[JobRef | Refused]]:
-        """Stores jobs, as in `Requests`. A waiter gets a due time in the year 9999, so that it does not run yet."""
+        """Stores jobs, as in `Requests`. A waiter gets no due time, so that it does not run yet."""
 
     def with_edges(self, waiters: Sequence[str]) -> Steps[set[str]]:
         """The jobs among `waiters` that already have edges to members."""

@@ -32,7 +32,7 @@ RECENT = 20_000
 
 _JOB = (
     "id name handler queue tenant submitter args schedule policy scheduled_for next_run_at runs_left held paused paused_reason"
-    " paused_by paused_at queue_paused version created_at changes overdue order_key"
+    " paused_by paused_at queue_paused version created_at changes overdue order_key waits_for"
 )
 _PAST = (
     "job_id scheduled_for handler queue tenant submitter args attempt losses fence owner due_at claimed_at begun_at errors"
@@ -66,7 +66,10 @@ LISTED_JOB_STATES = (*JOB_STATES, "waiting")
 
 
 class JobRow(TypedDict):
-    """A job that has not ended, with the fields of `rota jobs --json` except `waits_for`. Times are RFC 3339 text in UTC."""
+    """A job that has not ended, with the fields of `rota jobs --json`. Times are RFC 3339 text in UTC.
+
+    `next_run_at` is None while the job waits for other jobs or for its turn. `waits_for` is None if it waits only for its time.
+    """
 
     id: str
     name: str | None
@@ -78,7 +81,7 @@ class JobRow(TypedDict):
     schedule: dict[str, Any] | None
     policy: dict[str, Any] | None
     scheduled_for: str
-    next_run_at: str
+    next_run_at: str | None
     runs_left: int | None
     held: bool
     paused: bool
@@ -91,6 +94,7 @@ class JobRow(TypedDict):
     changes: list[dict[str, Any]]
     overdue: dict[str, Any] | None
     order_key: str | None
+    waits_for: str | None
 
 
 class RunRow(TypedDict):

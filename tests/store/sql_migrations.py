@@ -2,11 +2,12 @@
 
 import re
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
+from alembic import command
 from rota import NotMigrated
 from rota.sched.base.errors import Refused
 from rota.sched.model.access import Right
@@ -18,6 +19,8 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.values import NewMember
 
+from tests.store.old_jobs import NOW, OLD_JOBS
+
 __all__ = [
     "test_a_migration_waits_until_no_member_is_live",
     "test_a_new_store_equals_one_that_has_had_all_migrations",
@@ -26,6 +29,7 @@ __all__ = [
     "test_every_sender_may_submit_to_a_new_store_until_the_right_is_revoked",
     "test_many_hosts_can_migrate_at_once",
     "test_members_refuse_a_store_that_lacks_a_migration_of_the_same_schema_version",
+    "test_old_jobs_say_what_they_wait_for_also_after_failed_migrations",
     "test_only_a_store_without_rights_gets_the_default_one",
     "test_the_schema_of_a_later_release_stays_as_it_is",
 ]
@@ -95,6 +99,37 @@ def test_a_new_store_equals_one_that_has_had_all_migrations(new_url):
         assert not (differ := schema(new) ^ schema(migrated)), sorted(differ)
         assert rows(new, t.store) == rows(migrated, t.store)
         assert [row[1:] for row in rows(new)["rota_store"]] == [row[1:] for row in rows(migrated)["rota_store"]]
+
+
+def test_old_jobs_say_what_they_wait_for_also_after_failed_migrations(new_url, monkeypatch):
+    insert = sa.text("""insert into rota_job
+      (id, queue, handler, args, scheduled_for, created_at, is_schedule, paused, version, next_run_at, needs, order_key, held)
+      values (:n, 'mail', 'send', '{}', :now, :now, false, false, 1, :due, :needs, :key, :held)""")
+    names = ("due", "needs", "key", "held")
+    jobs = [{"n": str(n), "now": NOW, **dict(zip(names, old, strict=True))} for n, (old, _) in enumerate(OLD_JOBS)]
+    failures = ["create index rota_job_due", "set waits_for = 'turn'", "drop column held"]
+
+    def fail(_connection, _cursor, statement, *_):
+        for each in failures:
+            if each in statement.lower():
+                failures.remove(each)
+                raise InterruptedError
+
+    with closing(SqlStore(new_url())) as store, closing(SqlStore(new_url())) as new:
+        with monkeypatch.context() as patch, store._engine.begin() as connection:
+            patch.setattr(command, "upgrade", lambda config, _, real=command.upgrade: real(config, "0025"))
+            migrate.run_migrations(connection)
+            connection.execute(insert, jobs)
+        sa.event.listen(store._engine, "before_cursor_execute", fail)
+        for _ in range(len(failures) + 1):
+            with suppress(InterruptedError):
+                migrate.upgrade(store._engine)
+        with store._engine.begin() as connection:
+            found = connection.exec_driver_sql("select waits_for, next_run_at from rota_job order by id").all()
+        assert found == [after for _, after in OLD_JOBS]
+        assert failures == ["drop column held"] * (store.dialect == "sqlite")  # SQLite copies the table instead
+        new.migrate()
+        assert schema(store) == schema(new)
 
 
 def test_doctor_and_members_ask_for_a_missing_migration(new_url):

@@ -68,12 +68,12 @@ def elapsed(tz: str, fits: Callable[[datetime], bool]) -> list[datetime]:
     return [at for at, wall in local_minutes(tz) if fits(wall)]
 
 
-NEXT = """select least((select min(next_run_at) from rota.job where not (paused or held)),
+NEXT = """select least((select min(next_run_at) from rota.job where not paused and waits_for is null),
   (select min(ready_at) from rota.run where state in ('waiting', 'retrying')))"""
 
 
 FREE = """select exists (select from rota.run where ready_at <= clock_timestamp()) or exists (
-  select from rota.job j where j.held and not exists (select from rota.run r where r.job_id = j.id)) or exists (
+  select from rota.job j where j.waits_for = 'limit' and not exists (select from rota.run r where r.job_id = j.id)) or exists (
   select from rota.run h where h.state = 'held'
     and not exists (select from rota.run r where r.job_id = h.job_id and r.state <> 'held'))"""
 """Whether a scheduler could publish a run now."""

@@ -27,7 +27,7 @@ def blocked(job: Row, status: StatusView) -> list[Finding]:
         found[-1] = found[-1].plus(facts + (say("next_tick", at=resume.then) if resume.then else ()))
     if job["held"]:  # no scheduler clears that during a pause
         return found if job["paused"] else [*found, Finding("overlap", say("job_overlaps"), do("show", target=name))]
-    if (job["next_run_at"] or "") > status.now:
+    if waits_for(job) in AWAITED or (job["next_run_at"] or "") > status.now:
         return found
     due = () if resume else say("job_due", at=job["next_run_at"])
     found += missing_members(due, job["queue"], status)
@@ -44,7 +44,7 @@ def not_due(job: Row, now: str, *, live: bool) -> Finding:
     live: the job has a run that has not ended. `rota trigger` would then do its work twice, or be refused, so the
         finding does not suggest it.
     """
-    at, name = job["next_run_at"], job_name(job)
+    at, name = job["next_run_at"] or job["scheduled_for"], job_name(job)
     if job["schedule"] is None:
         return Finding("not_due", say("runs_at", at=at, left=(now, at)), do("run_now", target=name))
     remedy = None if live else do("trigger", target=name)

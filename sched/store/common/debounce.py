@@ -66,5 +66,5 @@ def _unbegun(store: Store, job_id: str) -> Steps[Unbegun | None]:
         return None
     policy = row.policy or {}
     # A job that is due only later, or that waits for others, has to be replaced as usual.
-    stands = row.paused or "needs" in policy or row.next_run_at > row.now
+    stands = row.paused or row.next_run_at is None or row.next_run_at > row.now
     return Unbegun(None, rfc3339(row.created_at), policy, row.handler, row.queue, row.tenant, stands)

@@ -149,18 +149,8 @@ BEHIND = f"timestamptz '{waits.BEHIND}'"
 FOREVER = f"timestamptz '{waits.FOREVER}'"
 
 
-def job_waits_for(what: waits.WaitsFor, of: str = "") -> str:
-    """SQL that is true if the job `of` waits for this, as `waits.waits_for` says. It can use the index of due times."""
-    return f"{columns(['next_run_at'], of)} = timestamptz '{waits.DUE[what]}'"
-
-
-def job_is_waiting(of: str = "") -> str:
-    times = ", ".join(f"timestamptz '{waits.DUE[what]}'" for what in waits.WAITING)
-    return f"{columns(['next_run_at'], of)} in ({times})"
-
-
 def run_waits_for(what: waits.WaitsFor, of: str = "") -> str:
-    """Like `job_waits_for`, for a live run. But "limit" is true for each held run, also if a pause holds it."""
+    """SQL that is true if the live run `of` waits for this. But "limit" is true for each held run, also if a pause holds it."""
     return f"{columns(['ready_at'], of)} = timestamptz '{waits.READY[what]}'"
 
 

@@ -45,11 +45,11 @@ create table rota.job (
   -- When it runs.
   schedule jsonb,                           -- null for one-off jobs
   scheduled_for timestamptz not null,       -- the nominal time of the next run
-  next_run_at timestamptz not null,         -- when that run is due (jitter moves it); 9999-12-30 while the job waits for others,
-                                            -- and 9999-12-29 while it waits behind other jobs of its order key
+  next_run_at timestamptz,                  -- when that run is due (jitter moves it); null while the job waits for `jobs` or its `turn`
+  waits_for text,                           -- `jobs`: those in the table `need`; `turn`: the earlier jobs of its order key;
+                                            -- `limit`: the end of one of the schedule's runs; null if it waits only for its time
   runs_left integer,                        -- ticks that may still become runs; null for any number
   missed integer default 0,                 -- ticks skipped since the last one that became a run; null if too many to count
-  held boolean not null default false,      -- the schedule waits for the end of one of its runs
   zone_data text collate "C",               -- the IANA release that computed scheduled_for, and the UTC offset at that time
   ahead timestamptz[],                      -- two times; the ticks between them have run early, while the server's clock was ahead
   -- What happened to it.
@@ -70,9 +70,10 @@ create table rota.job (
     least(scheduled_for, next_run_at) >= '0001-01-01 00:00+00' and greatest(scheduled_for, next_run_at) < '10000-01-01 00:00+00')
 ) with (fillfactor = 80, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02,
         autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0.1);
-create index job_due on rota.job (part, queue, next_run_at) where schedule is null and not paused;
-create index job_schedule on rota.job (queue, next_run_at) where schedule is not null and not paused and not held;
-create index job_held on rota.job (id) where held;
+create index job_due on rota.job (part, queue, next_run_at) where schedule is null and not paused and next_run_at is not null;
+create index job_schedule on rota.job (queue, next_run_at) where schedule is not null and not paused and waits_for is null;
+-- `not paused` also keeps the planner from reading this index to find one waiting job by its id.
+create index job_waiting on rota.job (waits_for, queue) where waits_for is not null and not paused;
 create index job_paused on rota.job (queue) where paused;
 create index job_expect on rota.job (id) where policy ? 'expect';
 create index job_zone_data on rota.job (coalesce(zone_data, '')) where schedule ? 'cron' and schedule ? 'tz';
@@ -647,7 +648,7 @@ create index signal_unread on rota.signal (job_id) where follows and taken_by is
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0904');
+insert into rota.migration values ('0905');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

@@ -27,8 +27,8 @@ GOING = sa.select(t.queue.c.queue, t.queue.c.cap).where(~t.queue.c.paused)
 """The queues that are not paused, each with its cap on runs that are published but have not begun."""
 
 _ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id, ~t.BACKFILLED | t.HAS_TURN)
-FREE_SCHEDULES = sa.select(t.job).where(_j.is_schedule, _j.held, ~_j.paused, ~_ALIVE)
-"""Schedules that have waited for their runs to end (`job.held`), and can continue. A backfilled run counts only if it has the turn."""
+FREE_SCHEDULES = sa.select(t.job).where(_j.is_schedule, _j.waits_for == "limit", ~_j.paused, ~_ALIVE)
+"""Schedules that have waited for their runs to end, and can continue. A backfilled run counts only if it has the turn."""
 
 _HELD = sa.select(*t.RUN).where(_r.state == "held").order_by(_r.due_at).with_for_update(skip_locked=True)
 _PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), _r.ready_at.is_(None))

@@ -13,7 +13,6 @@ from rota.sched.model.job import FORMER_SECONDS
 from rota.sched.model.policy import from_columns, to_columns
 from rota.sched.model.run import claimed, never_ran
 from rota.sched.model.states import is_pending
-from rota.sched.model.waits import due_waits_for
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import allowed
@@ -50,8 +49,7 @@ def cancel_job(store: Base, job_id: str, why: str, now: str) -> Steps[bool]:
 def _cancel_locked(store: Base, jobs: Sequence[Any], why: str, now: str) -> Steps[None]:
     if jobs:
         yield from end_jobs([job.id for job in jobs], now)
-        ticks = (job.scheduled_for if due_waits_for(job.next_run_at) != "time" else None for job in jobs)
-        runs = [never_ran(job, "cancelled", why, now, tick) for job, tick in zip(jobs, ticks, strict=True)]
+        runs = [never_ran(job, "cancelled", why, now) for job in jobs]
         yield from store.after_ends([run for run in (yield from store.add(runs)) if run.order_key is not None])
         yield from store.add_clean_ups([run for run, job in zip(runs, jobs, strict=True) if not job.is_schedule])
 
@@ -115,7 +113,7 @@ def lock_job(store: Base, job_id: str, sender: Sender | None) -> Steps[StoredJob
     for name in ("args", "schedule", "policy", "changes"):
         values[name] = json.loads(values[name] or "null")
     for name in ("created_at", "scheduled_for", "next_run_at"):
-        values[name] = datetime.fromisoformat(values[name])
+        values[name] = values[name] and datetime.fromisoformat(values[name])
     values["changes"] = values["changes"] or []
     values["ahead"] = [*map(datetime.fromisoformat, json.loads(row.ahead or "[]"))]
     return StoredJob(datetime.fromisoformat(now), live=len(states), **values)
@@ -134,9 +132,9 @@ def redefine(store: Base, job_id: str, columns: Mapping[str, Any]) -> Steps[None
         "schedule": t.json_text(columns["schedule"]),
         **to_columns(columns["policy"]),
         "scheduled_for": rfc3339(columns["scheduled_for"]),
-        "next_run_at": due if queue == columns["queue"] else max(due, now),
+        "next_run_at": sa.case((_j.next_run_at.is_not(None), due if queue == columns["queue"] else max(due, now))),
         "paused": paused and by is not None,
-        "held": False,
+        "waits_for": sa.func.nullif(_j.waits_for, "limit"),
     }
     if by is None:
         changed["paused_reason"] = None

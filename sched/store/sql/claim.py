@@ -34,7 +34,7 @@ _NOW: Any = sa.bindparam("now")
 _LIMIT: Any = sa.bindparam("limit")
 _QUEUE: Any = sa.bindparam("queue")
 # Do not write `.is_(False)`: MariaDB uses no index for it.
-DUE = sa.select(t.job).where(~_j.paused, ~_j.held, _j.next_run_at <= _NOW)
+DUE = sa.select(t.job).where(~_j.paused, _j.waits_for.is_(None), _j.next_run_at <= _NOW)
 DUE = DUE.order_by(_j.next_run_at).limit(_LIMIT)
 """The first `limit` jobs and schedules that are due `now`."""
 _DUE_JOBS = DUE.where(_j.queue == _QUEUE, ~_j.is_schedule).with_for_update(skip_locked=True)
@@ -49,7 +49,7 @@ def _next_due(queues: tuple[str, ...]) -> sa.CompoundSelect[Any]:
     """The statement that reads when the next job, schedule and ready run of each queue is due."""
     parts = []
     for queue in queues:
-        mine = (_j.queue == queue, ~_j.paused, ~_j.held)
+        mine = (_j.queue == queue, ~_j.paused, _j.waits_for.is_(None))
         for kind, column, where in (
             ("job", _j.next_run_at, (*mine, ~_j.is_schedule)),
             ("schedule", _j.next_run_at, (*mine, _j.is_schedule)),

@@ -108,13 +108,13 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
             "runs": (jobs[move.job_id].runs or 0) + move.runs,
             "missed": move.missed,
             "zone_data": move.zone_data,
-            "held": False,
+            "waits_for": None,
         }
         yield Query(sa.update(t.job).where(j.id == move.job_id).values(values))
-    yield Query(sa.update(t.job).where(j.id.in_(ticks.held)).values(held=True))
+    yield Query(sa.update(t.job).where(j.id.in_(ticks.held)).values(waits_for="limit"))
     yield from end_jobs(ticks.over, now)
     for job_id, reason in ticks.broken:
-        yield Query(sa.update(t.job).where(j.id == job_id).values(paused=True, held=False, paused_reason=reason))
+        yield Query(sa.update(t.job).where(j.id == job_id).values(paused=True, waits_for=None, paused_reason=reason))
     return (runs if member is None else (yield from store.dispatch(runs, member, now))), cancelled
 
 

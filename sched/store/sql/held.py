@@ -28,7 +28,7 @@ def unclaim(store: Base, job_id: str, tick: str) -> Steps[None]:
     yield from store.forget([run.key])
     row = {
         **{name: getattr(run, name) for name in INHERITED},
-        **dict.fromkeys(("is_schedule", "paused", "held"), False),
+        **dict.fromkeys(("is_schedule", "paused"), False),
         "id": job_id,
         "scheduled_for": tick,
         "next_run_at": run.due_at,

@@ -96,7 +96,7 @@ def count_letters(store: Base, name: str) -> Steps[int]:
 @transaction(reads=True)
 def queue_length(store: Base, queue: str) -> Steps[int]:
     j, r, count, now = t.job.c, t.run.c, sa.select(sa.func.count()), (yield from store.now())
-    jobs = count.where(j.queue == queue, ~j.is_schedule, ~j.paused, ~j.held, j.next_run_at <= now)
+    jobs = count.where(j.queue == queue, ~j.is_schedule, ~j.paused, j.waits_for.is_(None), j.next_run_at <= now)
     runs = count.where(r.queue == queue, r.state.in_(states_that(is_queued)))
     return sum(number for (number,) in (yield Query(sa.union_all(jobs, runs))))
 

@@ -12,7 +12,6 @@ import sqlalchemy as sa
 from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.model.needs import ADDED, UNKNOWN, Branch, Edge, Failure, OpenEdge
 from rota.sched.model.states import STATES, is_admitted
-from rota.sched.model.waits import waiting_due
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, locking, portions
 from rota.sched.store.sql.changes import cancel_job
@@ -206,8 +205,8 @@ def release(store: Base, waiters: Sequence[str]) -> Steps[None]:
     jobs = sa.select(_j.id, _j.scheduled_for, _j.order_key)
     rows = yield from in_portions(jobs.where(_j.id.in_(KEYS)), waiters)
     for job_id, tick, order_key in rows:
-        at = waiting_due(needs=None, order_key=order_key) or max(tick, now)
-        due.append({"its_id": job_id, "needs": None, "next_run_at": at})
+        waits_for, at = ("turn", None) if order_key else (None, max(tick, now))
+        due.append({"its_id": job_id, "needs": None, "waits_for": waits_for, "next_run_at": at})
     yield from store.note_lines({row.order_key for row in rows if row.order_key})
     if due:
         yield Query(sa.update(t.job).where(_j.id == sa.bindparam("its_id")), due)

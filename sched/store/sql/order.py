@@ -1,6 +1,6 @@
 """Order keys in the SQL store (`sched/store/common/order.py`).
 
-Only the first job of a line may run: the others have the due time BEHIND, which lies in the far future.
+Only the first job of a line may run: the others wait for their turn, and have no due time.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -25,7 +25,7 @@ _PLACES = sa.select(*_PLACE).where(_p.job_id.in_(KEYS))
 _LOCK_LINES = locking(sa.select(_l.order_key, _l.last).where(_l.order_key.in_(KEYS)), t.order_line)
 _LOCK_FREE_LINES = _LOCK_LINES.with_for_update(skip_locked=True)
 _NOTES = sa.select(_n.id, _n.order_key).order_by(_n.id).limit(NOTES).with_for_update(skip_locked=True)
-_BEHIND = sa.select(_j.id, _j.scheduled_for, _j.queue, _j.policy).where(_j.id.in_(KEYS), t.job_waits_for("turn"))
+_BEHIND = sa.select(_j.id, _j.scheduled_for, _j.queue, _j.policy).where(_j.id.in_(KEYS), _j.waits_for == "turn")
 _LOCK_BEHIND = locking(_BEHIND, t.job, skip_locked=True)
 _MAKE_DUE = sa.update(t.job).where(_j.id == sa.bindparam("its_id"))
 _CALLED_OFF = _r.cancel_reason.is_not(None) | sa.exists().where(t.replaced_job.c.job_id == _r.job_id)
@@ -38,7 +38,7 @@ def _first_jobs() -> sa.Select[Any]:
         sa.select(_l.order_key, _l.last, line.scalar_subquery().label("id")).where(_l.order_key.in_(KEYS)).subquery()
     )
     state = sa.case(
-        (sa.or_(t.job_waits_for("turn"), t.run_waits_for("turn")), "behind"),
+        (sa.or_(_j.waits_for == "turn", t.run_waits_for("turn")), "behind"),
         (_r.state == "dead", "dead"),
         (sa.or_(_j.id.is_not(None), _r.state.is_not(None) & _r.ended_at.is_(None)), "busy"),
         else_="ended",
@@ -61,11 +61,11 @@ def _heads() -> sa.Executable:
     first = line.order_by(other.position, other.job_id).limit(1).scalar_subquery()
     state = sa.case(
         (_j.needs.is_not(None), "needs"),
-        (sa.or_(t.job_waits_for("turn"), t.run_waits_for("turn")), "behind"),
+        (sa.or_(_j.waits_for == "turn", t.run_waits_for("turn")), "behind"),
         (_j.id.is_not(None), "scheduled"),
         (_r.ended_at.is_(None) | (_r.state == "dead"), t.shown_state(_r)),
     )
-    due = sa.func.coalesce(sa.func.nullif(_j.next_run_at, t.BEHIND), _j.scheduled_for, _r.due_at)
+    due = sa.func.coalesce(_j.next_run_at, _j.scheduled_for, _r.due_at)
     since = sa.case(
         (_r.state == "dead", _r.ended_at),
         (t.asleep(_r), _r.scheduled_for),
@@ -177,7 +177,9 @@ def give_turns(store: Base, now: str) -> Steps[float]:
         behind = {str(first.job_id): first.order_key for first in firsts if first.state == "behind"}
         jobs = yield from in_portions(_LOCK_BEHIND, behind)
         if jobs:
-            yield Query(_MAKE_DUE, [{"its_id": job.id, "next_run_at": _due(store, job, now)} for job in jobs])
+            yield Query(
+                _MAKE_DUE, [{"its_id": job.id, "waits_for": None, "next_run_at": _due(store, job, now)} for job in jobs]
+            )
         for job_id, *_ in jobs:
             del behind[job_id]
         runs = (yield from store.lock_free_runs(_r.job_id.in_(behind), t.run_waits_for("turn"))) if behind else []

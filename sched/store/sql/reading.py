@@ -112,14 +112,13 @@ def _paused_runs() -> sa.Select[Any]:
     r, later = t.run.c, t.run.alias().c
     own = dict(r.items()) | {
         "id": r.job_id,
-        "next_run_at": sa.func.coalesce(
-            sa.case((t.run_waits_for("turn"), r.ready_at)),
-            sa.func.nullif(sa.func.coalesce(r.retry_at, r.due_at), t.FOREVER),
-            r.scheduled_for,
+        "next_run_at": sa.case(
+            (t.run_waits_for("turn"), sa.null()),
+            else_=sa.func.coalesce(sa.func.nullif(sa.func.coalesce(r.retry_at, r.due_at), t.FOREVER), r.scheduled_for),
         ),
         "created_at": r.scheduled_for,
         "paused": r.paused_by.is_not(None),
-        "held": sa.false(),
+        "waits_for": sa.case((t.run_waits_for("turn"), "turn")),
         "version": sa.literal(1),
     }
     twin = sa.exists().where(later.job_id == r.job_id, later.scheduled_for > r.scheduled_for, held_up(later))
@@ -152,7 +151,9 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     elif which.state is not None:
         held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
         where.append(t.shown_state(c) == which.state if held is None else held if which.state == "paused" else ~held)
-    order = [c.next_run_at] if jobs else [at.desc(), c.scheduled_for.desc()]
+    order = [at.desc(), c.scheduled_for.desc()]
+    if jobs:  # the databases disagree on where null goes
+        order = [sa.case((c.next_run_at.is_(None), 1), else_=0), c.next_run_at, c.waits_for.desc()]
     if kind == "run":
         order = [t.asleep(c), c.claimed_at.desc(), c.scheduled_for.desc()]
     if jobs and which.order_key is not None:
@@ -257,12 +258,15 @@ def status(store: Base) -> Steps[StatusView]:
     states = sa.select(live.state, sa.func.count(), sa.func.min(live.begun_at)).group_by(live.state)
     runs = {state: (count, oldest) for state, count, oldest in (yield Query(states))}
     waiting = sa.select(r.queue).where(r.ended_at.is_(None), ~t.asleep(r), r.state.in_(states_that(is_idle))).distinct()
-    due = sa.case((sa.and_(~j.paused, ~j.held, j.next_run_at <= now), 1), else_=0)
+    due = sa.case((sa.and_(~j.paused, j.waits_for.is_(None), j.next_run_at <= now), 1), else_=0)
     counted = sa.select(j.queue, sa.func.count(), sa.func.sum(sa.case((j.paused, 1), else_=0)), sa.func.sum(due))
     counted = counted.add_columns(sa.func.sum(sa.case((t.job_is_waiting(j), 1), else_=0)))
     jobs = {row[0]: [int(n) for n in row[1:]] for row in (yield Query(counted.group_by(j.queue)))}
     oldest = sa.select(j.queue, sa.func.min(j.next_run_at)).where(~j.paused, j.next_run_at <= now)
-    due_s = {queue: seconds_between(at, now) for queue, at in (yield Query(oldest.where(~j.held).group_by(j.queue)))}
+    due_s = {
+        queue: seconds_between(at, now)
+        for queue, at in (yield Query(oldest.where(j.waits_for.is_(None)).group_by(j.queue)))
+    }
     dead_runs = sa.select(r.queue, sa.func.count(), sa.func.max(r.ended_at)).where(r.state == "dead").group_by(r.queue)
     dead = {queue: (count, latest) for queue, count, latest in (yield Query(dead_runs))}
     name, *others = t.queue.c
@@ -386,6 +390,7 @@ def _shown(
     if stored.get("state") == "retrying" and stored["retry_at"] == stored["claimed_at"]:
         stored["state"] = SLEEPING
     more: Row = {
+        "held": stored.get("waits_for") == "limit",
         "queue_paused": queue_paused,
         "overdue": (overdue or {}).get(stored.get("id", "")),
         "redrives": len(json.loads(stored.get("lineage") or "[]")),

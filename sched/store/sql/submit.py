@@ -198,13 +198,12 @@ def job_row(job: NewJob, now: str) -> dict[str, Any]:
         "request": job.request if job.name is not None else None,
         "created_at": now,
         "paused": False,
-        "held": False,
         "version": 1,
     }
     if isinstance(job.when, Once):
         tick = rfc3339(job.when.at) if job.when.at else shifted(now, job.when.after or 0.0)
-        start = job.waiting_due or max(tick, now)
-        return row | {"is_schedule": False, "scheduled_for": tick, "next_run_at": start}
+        start = None if job.waits_for else max(tick, now)
+        return row | {"is_schedule": False, "scheduled_for": tick, "next_run_at": start, "waits_for": job.waits_for}
     first, due, mark = first_due(job.when, job.id, datetime.fromisoformat(now))
     return row | {
         "is_schedule": True,

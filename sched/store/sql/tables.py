@@ -39,7 +39,7 @@ _JSON = sa.Text().with_variant(LONGTEXT(), "mysql", "mariadb")
 _TYPES = {
     **dict.fromkeys(("job_id", "id", "waiter", "member", "replacement", "after_job", "predecessor"), sa.String(36)),
     **dict.fromkeys(("name", "app", "queue", "tenant"), sa.String(110)),
-    **dict.fromkeys(("state", "outcome", "needs"), sa.String(20)),
+    **dict.fromkeys(("state", "outcome", "needs", "waits_for"), sa.String(20)),
     **dict.fromkeys(("step_name", "signal_name", "signal_key", "taken_by", "order_key", "call_of"), sa.String(200)),
     "call_id": sa.String(36),
     **dict.fromkeys(("fingerprints", "start"), _JSON),
@@ -59,7 +59,7 @@ _TYPES = {
         sa.Integer(),
     ),
     **dict.fromkeys(
-        ("catchup", "cancel_requested", "paused", "is_schedule", "held", "regardless", "again", "own"),
+        ("catchup", "cancel_requested", "paused", "is_schedule", "regardless", "again", "own"),
         sa.Boolean(),
     ),
     **dict.fromkeys(("lease_s", "keep_s", "pause_s"), sa.Float()),
@@ -133,21 +133,21 @@ def _except(names: Iterable[str], others: str) -> str:
     return " ".join(name for name in names if name not in others.split())
 
 
-_JOB_REQUIRED = "queue handler args scheduled_for next_run_at created_at is_schedule paused held version"
+_JOB_REQUIRED = "queue handler args scheduled_for created_at is_schedule paused version"
 job = _table(
     "job",
     "id",
     _JOB_REQUIRED,
     f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left zone_data ahead"
-    " paused_by paused_reason paused_at members_paused changes needs missed runs",
-    sa.Index("rota_job_due", "queue", "is_schedule", "paused", "held", "next_run_at"),
+    " paused_by paused_reason paused_at members_paused changes needs missed runs next_run_at waits_for",
+    sa.Index("rota_job_due", "queue", "is_schedule", "paused", "waits_for", "next_run_at"),
     sa.UniqueConstraint("name", name="rota_job_name"),
-    sa.CheckConstraint(f"needs is null or next_run_at = '{waits.NEEDS}'", "rota_job_waits_for_others"),
+    sa.CheckConstraint("needs is null or next_run_at is null", "rota_job_waits_for_others"),
 )
 """Jobs that have not ended.
 
-`ahead` has the first and the last tick that already ran before the clock was set back. The column `held` is true
-while a schedule waits for one of its runs to end.
+`ahead` has the first and the last tick that already ran before the clock was set back.
+`sched/store/postgres/schema.sql` explains `next_run_at` and `waits_for`.
 """
 
 _RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested"
@@ -311,13 +311,8 @@ def of_run(table: sa.Table, key: RunKey) -> sa.ColumnElement[bool]:
 BEHIND, FOREVER = waits.BEHIND, waits.FOREVER
 
 
-def job_waits_for(what: waits.WaitsFor) -> sa.ColumnElement[bool]:
-    """The condition that a job waits for this, as `waits.waits_for` says."""
-    return sa.and_(job.c.next_run_at == waits.DUE[what])
-
-
 def job_is_waiting(columns: Any) -> sa.ColumnElement[bool]:
-    return sa.and_(columns.next_run_at.in_([waits.DUE[what] for what in waits.WAITING]), ~columns.paused)
+    return sa.and_(columns.waits_for.in_([*waits.WAITING]), ~columns.paused)
 
 
 def run_waits_for(what: waits.WaitsFor) -> sa.ColumnElement[bool]:

@@ -10,9 +10,11 @@ import pytest
 from rota import NotMigrated, Refused, Unreachable
 from rota.sched.store import open_store
 from rota.sched.store.postgres import migrate, versions
+from rota.sched.store.postgres.fragments import tick
 from servers import process
 
 from tests.conftest import BOUND
+from tests.store.old_jobs import OLD_JOBS
 
 OLDER = list(versions.MIGRATIONS)[:-1]
 COLUMNS = """
@@ -49,6 +51,18 @@ def test_an_upgraded_schema_equals_a_new_one(empty_store_url, store_url, version
     with closing(open_store(empty_store_url)) as store:
         store.migrate()
     assert schema_of(empty_store_url) == schema_of(store_url)
+
+
+def test_old_jobs_say_what_they_wait_for(empty_store_url):
+    insert = """insert into rota.job (id, part, queue, handler, args, scheduled_for, created_at, next_run_at, needs, order_key, held)
+      values (gen_random_uuid(), %s, 'mail', 'send', '{}', now(), now(), %s, %s, %s, %s)"""
+    with psycopg.connect(empty_store_url) as db:
+        db.execute("".join(migrate.migrations("", "0904")))
+        db.cursor().executemany(insert, [(n, *old) for n, (old, _) in enumerate(OLD_JOBS)])
+        db.commit()
+        migrate.upgrade(empty_store_url)
+        found = db.execute(f"select waits_for, {tick('next_run_at')} from rota.job order by part").fetchall()
+    assert found == [new for _, new in OLD_JOBS]
 
 
 def test_a_migration_waits_until_no_member_is_live(house, monkeypatch):

@@ -115,7 +115,7 @@ def test_hot_statements_use_their_indexes_on_a_full_store(house, keys):
     house.sql("insert into rota.queue (name) values ('mail'), ('other')")
     poll, claim = _plans_of_a_claim(house, member)
     assert (poll.indexes("job"), poll.indexes("run")) == (
-        {"job_due", "job_schedule", "job_held"},
+        {"job_due", "job_schedule", "job_waiting"},
         {"run_ready", "run_held", "run_pkey"},
     )
     assert "job_due" in claim.indexes("job")
@@ -182,7 +182,14 @@ def test_the_search_for_unused_queues_reads_no_jobs_of_other_queues(house):
 
 
 @pytest.mark.parametrize(
-    "state", ["schedule = null", "schedule = '{}'", "schedule = '{}', held = true", "paused = true"]
+    "state",
+    [
+        "schedule = null",
+        "schedule = '{}'",
+        "schedule = '{}', waits_for = 'limit'",
+        "waits_for = 'turn', next_run_at = null",
+        "paused = true",
+    ],
 )
 def test_a_job_in_any_index_keeps_its_queue(house, state):
     house.sql("insert into rota.queue (name) values ('mail'), ('unused')")

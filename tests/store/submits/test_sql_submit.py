@@ -12,7 +12,6 @@ from rota import Client, after, at
 from rota.sched.base.sizes import ARGS_LIMIT, HIGHEST_LIMIT
 from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.waits import DUE
 from rota.sched.store.postgres.fragments import WAKE_CHANNEL
 
 from tests import trust
@@ -132,7 +131,6 @@ def test_concurrent_submits_with_one_key_store_one_job(client, db, house, store_
         ({"tenant": ""}, "tenant '' is not a name"),
         ({"key": ""}, "key has 0 characters"),
         ({"at": "infinity"}, "from the year 1 to 9999"),
-        *(({"at": time}, "reserves for jobs that wait") for time in (*DUE.values(), "9999-12-29T00:00:00.999999Z")),
         ({"after": "-1 s"}, "not negative"),
         ({"after": "1 s", "at": NINE}, "give one of them"),
     ],

@@ -82,7 +82,7 @@ def test_the_axis_of_a_chart_does_not_depend_on_the_words_of_its_bars():
 
 
 def test_one_module_of_the_model_and_one_of_each_store_know_the_times_that_stand_for_waiting():
-    times, found = {"FOREVER", "BEHIND", "NEEDS", "HELD"}, set()
+    times, found = {"FOREVER", "BEHIND", "HELD"}, set()
     for path, node in nodes("sched", "workers", "cli"):
         imports = getattr(node, "module", None) == "rota.sched.model.waits" and {a.name for a in node.names} & times
         reads = isinstance(node, ast.Attribute) and ast.unparse(node.value) == "waits" and node.attr in times

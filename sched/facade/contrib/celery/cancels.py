@@ -24,7 +24,7 @@ def purge(queue: str) -> int:
     due = [
         job["id"]
         for job in jobs
-        if (messages.instant(job["scheduled_for" if waits_for(job) == "turn" else "next_run_at"]) or now) <= now
+        if waits_for(job) != "jobs" and (messages.instant(job["next_run_at"] or job["scheduled_for"]) or now) <= now
     ]
     ended = sum(bool((done := client.cancel(job, reason="purged")).job or done.runs) for job in due)
     for state in ("held", "waiting"):

@@ -42,7 +42,6 @@ from rota.sched.model.former_times import retimings
 from rota.sched.model.planning import TickPlan
 from rota.sched.model.policy import Policy
 from rota.sched.model.request import args_text
-from rota.sched.model.waits import due_waits_for
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
 from rota.sched.timing.edit import Amended, Place, Switch, amend
@@ -104,7 +103,7 @@ def _place(row: StoredJob) -> Place:
     last = next(reversed(retimings(row.changes)), None)
     return Place(
         row.scheduled_for,
-        row.next_run_at,
+        row.next_run_at or row.scheduled_for,
         datetime.fromisoformat(last["at"]) if last else row.created_at,
         paused=row.paused and row.paused_by is not None,
         live=row.live,
@@ -247,7 +246,7 @@ class LockedJob:
             version,
             changed=True,
             next=rfc3339(settled.next),
-            due=rfc3339(settled.due),
+            due=rfc3339(settled.due) if self.row.next_run_at else None,
             runs=len(settled.fire),
             skipped=len(settled.skipped),
             run=run,
@@ -297,8 +296,7 @@ class LockedJob:
         if isinstance(new.when, Once):
             at = new.when.at
             assert at is not None
-            stays = at == place.cursor or due_waits_for(rfc3339(place.due)) != "time"
-            return Amended(Advance((), (), at, place.due if stays else max(at, now), place.missed))
+            return Amended(Advance((), (), at, place.due if at == place.cursor else max(at, now), place.missed))
         assert new.when is not None
         old = self.old.when if isinstance(self.old.when, Schedule) else None
         if old and place.missed != 0 and (passed := place.passed(old)):
@@ -336,6 +334,6 @@ class LockedJob:
         }
 
     def _unchanged(self, version: int, *, changed: bool, run: str | None = None) -> Edited:
-        cursor, due = self.place.cursor, self.place.due
+        cursor, due = self.place.cursor, self.row.next_run_at and rfc3339(self.row.next_run_at)
         ticks = edits.next_ticks(self.old.when, cursor, self.row.runs_left)
-        return Edited(self.id, version, changed, rfc3339(cursor), rfc3339(due), run=run, next_ticks=ticks)
+        return Edited(self.id, version, changed, rfc3339(cursor), due, run=run, next_ticks=ticks)

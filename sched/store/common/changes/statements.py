@@ -11,6 +11,7 @@ class StoredJob(NamedTuple):
 
     now: the store's time, read after the row was locked.
     live: the number of its live runs.
+    next_run_at: None while it waits for other jobs or for its turn.
     """
 
     now: datetime
@@ -27,7 +28,7 @@ class StoredJob(NamedTuple):
     changes: list[dict[str, Any]]
     created_at: datetime
     scheduled_for: datetime
-    next_run_at: datetime
+    next_run_at: datetime | None
     paused: bool
     paused_by: str | None
     runs_left: int | None

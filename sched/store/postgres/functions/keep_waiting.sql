@@ -15,4 +15,4 @@ end $$;
 revoke execute on function rota.keep_waiting from public;
 
 create or replace trigger keep_waiting after update of next_run_at on rota.job for each row
-when (old.next_run_at > '9999-01-01 00:00+00' and new.next_run_at <= '9999-01-01 00:00+00') execute function rota.keep_waiting();
+when (old.next_run_at is null and new.next_run_at is not null) execute function rota.keep_waiting();

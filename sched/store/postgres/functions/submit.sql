@@ -43,9 +43,6 @@ begin
   elsif (delay is not null and due < moment) or due < '0001-01-01 00:00+00' or due >= '10000-01-01 00:00+00' then
     raise exception using errcode = 'invalid_parameter_value',
       message = concat('the job would run at ', due, ': give a time from the year 1 to 9999, or a delay that is not negative');
-  elsif date_trunc('second', due) in ('9999-12-29 00:00+00', '9999-12-30 00:00+00') then  -- as `check_unreserved` in sched/model/waits.py
-    raise exception using errcode = 'invalid_parameter_value',
-      message = concat('the job would run at ', due, ', which Rota reserves for jobs that wait for others: give another time');
   elsif submit.tenant !~ '^[A-Za-z0-9_-]{1,100}$' then
     raise exception using errcode = 'invalid_parameter_value',
       message = concat('tenant ', quote_literal(submit.tenant), ' is not a name: use 1 to 100 of the characters A-Z a-z 0-9 _ -');
@@ -141,9 +138,9 @@ begin
     end loop;
   end if;
 
-  insert into rota.job (id, part, queue, next_run_at, scheduled_for, handler, tenant, args, created_at, order_key)
-  values (job, get_byte(uuid_send(job), 15) & 63, target, case when place is null then greatest(due, moment) else '9999-12-29 00:00+00' end,
-    due, short_name, submit.tenant, submit.args, moment, submit.order_key);
+  insert into rota.job (id, part, queue, next_run_at, scheduled_for, handler, tenant, args, created_at, order_key, waits_for)
+  values (job, get_byte(uuid_send(job), 15) & 63, target, case when place is null then greatest(due, moment) end,
+    due, short_name, submit.tenant, submit.args, moment, submit.order_key, case when place is not null then 'turn' end);
   if place is not null then
     insert into rota.order_place values (job, submit.order_key, place, submit.release_on_dead is true);
     insert into rota.order_note (order_key) values (submit.order_key);

@@ -122,7 +122,7 @@ select count(*) from (
 # goes before the runs that a backfill has added for past times.
 LOCK_JOBS = f"""
 with locked as materialized (
-  select id from rota.job j where id = any(%(ids)s::uuid[]) and not (held and not paused and {NO_OWN_RUN})
+  select id from rota.job j where id = any(%(ids)s::uuid[]) and (waits_for = 'limit' and not paused and {NO_OWN_RUN}) is not true
   order by id for update skip locked
 )
 select x.id::text from unnest(%(ids)s::uuid[]) x(id)

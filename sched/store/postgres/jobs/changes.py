@@ -13,7 +13,6 @@ from psycopg.types.json import Jsonb
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.model.policy import stored_field
-from rota.sched.model.waits import DUE
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.postgres.ends import cancelled_to_history, ticks_to_history
 from rota.sched.store.postgres.fragments import (
@@ -25,7 +24,6 @@ from rota.sched.store.postgres.fragments import (
     SAME_JOB,
     SAME_RUN,
     WAKE_CHANNEL,
-    job_waits_for,
     late,
     sleeps_past,
     text_array,
@@ -92,7 +90,7 @@ WITH_RUNS = """
 select x.id::text from unnest(%(ids)s::uuid[]) x(id) cross join lateral (select from rota.run r where r.job_id = x.id limit 1) r
 """
 
-_DUE = f"case when needs is not null or {' or '.join(map(job_waits_for, DUE))} then scheduled_for else next_run_at end"
+_DUE = "coalesce(next_run_at, scheduled_for)"
 CANCEL_JOBS = f"""
 with gone as (delete from rota.job where id = any(%(ids)s::uuid[]) returning *),
 remembered as ({REMEMBER})
@@ -118,8 +116,9 @@ select clock_timestamp(), count(*)::int from rota.run where job_id = %(id)s
 REDEFINE = """
 update rota.job set queue = %(queue)s, args = %(args)s::jsonb, schedule = %(schedule)s, policy = %(policy)s, version = %(version)s,
   json_order = %(json_order)s, request = case when name is not null then %(request)s end, scheduled_for = %(scheduled_for)s,
-  next_run_at = greatest(%(next_run_at)s, case when queue <> %(queue)s then clock_timestamp() end),
-  zone_data = %(zone_data)s, runs = %(runs)s, runs_left = %(runs_left)s, held = false, paused = paused and paused_by is not null,
+  next_run_at = case when next_run_at is not null then greatest(%(next_run_at)s, case when queue <> %(queue)s then clock_timestamp() end) end,
+  waits_for = nullif(waits_for, 'limit'),
+  zone_data = %(zone_data)s, runs = %(runs)s, runs_left = %(runs_left)s, paused = paused and paused_by is not null,
   paused_reason = case when paused_by is not null then paused_reason end
 where id = %(id)s
 """
@@ -174,7 +173,7 @@ PAUSE_QUEUE = f"update rota.queue set {_SET_PAUSE} where name = %(id)s"
 # the period in which the run has to begin (`expires`) should count from the resume.
 PAUSE_JOB = f"""
 update rota.job set {_SET_PAUSE}, members_paused = null,
-  next_run_at = case when %(paused)s then next_run_at else greatest(next_run_at, clock_timestamp()) end
+  next_run_at = case when %(paused)s or next_run_at is null then next_run_at else greatest(next_run_at, clock_timestamp()) end
 where id = %(id)s
 """
 

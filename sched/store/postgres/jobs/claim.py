@@ -84,7 +84,7 @@ head as materialized (
 schedule as materialized (
   select min(j.at) as at from unnest(%(names)s::text[], %(schedule_lows)s::timestamptz[]) lane(queue, low) cross join lateral (
     select j.next_run_at as at from rota.job j
-    where j.queue = lane.queue and j.schedule is not null and not (j.paused or j.held) and j.part = any(%(mine)s::smallint[])
+    where j.queue = lane.queue and j.schedule is not null and not j.paused and j.waits_for is null and j.part = any(%(mine)s::smallint[])
       and j.next_run_at >= lane.low
     order by j.next_run_at limit 1) j
 ),
@@ -100,8 +100,8 @@ select now(), (select json_object_agg(queue, extract(epoch from at - clock_times
   extract(epoch from (select at from schedule) - clock_timestamp())::float8,
   exists (select from rota.run where {run_waits_for("limit")}) or exists ({RENEWAL}),
   exists (
-    select from rota.job j where j.held and not j.paused and j.part = any(%(mine)s::smallint[]) and j.queue = any(%(names)s::text[])
-      and {NO_OWN_RUN}),
+    select from rota.job j where j.waits_for = 'limit' and not j.paused and j.part = any(%(mine)s::smallint[])
+      and j.queue = any(%(names)s::text[]) and {NO_OWN_RUN}),
   (select json_agg(json_build_array(part, queue, {_since("due")}, {_since("ready")}))
    from head where least(due, ready) <= now()),
   (select json_object_agg(name, cap) from rota.queue where not paused),

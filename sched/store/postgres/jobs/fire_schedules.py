@@ -1,7 +1,7 @@
 """Due schedules: their *ticks*, the times for which they are scheduled, become runs or are skipped.
 
-Under some overlap policies, a schedule has to wait until its previous run has ended. The column `job.held` is then
-true, and FIRE skips the row. FREE finds it once the run has ended. A worker that ends such a run notifies the
+Under some overlap policies, a schedule has to wait until its previous run has ended. Its `waits_for` is then
+`limit`, and FIRE skips the row. FREE finds it once the run has ended. A worker that ends such a run notifies the
 schedulers. After any other end, their next poll notices, usually within a second.
 
 A run in the state `held` is something else: it waits for room in its limits, or for another run of its job.
@@ -46,7 +46,7 @@ from rota.sched.store.transaction import Query, Steps
 from rota.sched.store.values import Fired
 lazy from rota.sched.store.postgres.jobs.base import Base
 
-_DUE = f"""j.queue, j.next_run_at, j.held, j.id::text, {tick("j.scheduled_for")}, j.schedule::text, j.runs_left, j.missed,
+_DUE = f"""j.queue, j.next_run_at, j.waits_for, j.id::text, {tick("j.scheduled_for")}, j.schedule::text, j.runs_left, j.missed,
     j.zone_data, j.ahead"""
 FIRE = f"""
 with {LIVE_MEMBER}
@@ -54,14 +54,14 @@ select now(), due.* from me left join (
   select {_DUE}
   from unnest(%(queues)s::text[], %(lows)s::timestamptz[]) lane(queue, low) cross join lateral (
     select * from rota.job j
-    where j.queue = lane.queue and j.schedule is not null and not (j.paused or j.held) and j.part = any(%(parts)s::smallint[])
+    where j.queue = lane.queue and j.schedule is not null and not j.paused and j.waits_for is null and j.part = any(%(parts)s::smallint[])
       and j.next_run_at >= lane.low and j.next_run_at <= now()
     order by j.next_run_at limit %(limit)s for update skip locked) j
   limit %(limit)s) due on true
 """
 FREE = f"""
 select {_DUE} from rota.job j
-where j.held and not j.paused and j.queue = any(%(queues)s::text[]) and j.part = any(%(parts)s::smallint[])
+where j.waits_for = 'limit' and not j.paused and j.queue = any(%(queues)s::text[]) and j.part = any(%(parts)s::smallint[])
   and {NO_OWN_RUN}
 limit %(limit)s for update skip locked
 """
@@ -131,7 +131,7 @@ fired as (
 skipped as ({ticks_to_history(_SKIPPED, "'skipped'", "x.reason", tick="x.at", due="x.at")}),
 moved as (
   update rota.job j set scheduled_for = x.next, next_run_at = x.next + x.delay * interval '1 us', runs_left = j.runs_left - x.runs,
-    runs = coalesce(j.runs, 0) + x.runs, missed = x.missed, zone_data = x.zone_data, held = false
+    runs = coalesce(j.runs, 0) + x.runs, missed = x.missed, zone_data = x.zone_data, waits_for = null
   from unnest(%(move_ids)s::uuid[], %(move_next)s::timestamptz[], %(move_delays)s::bigint[], %(move_runs)s::int[],
     %(move_missed)s::int[], %(move_zone_data)s::text[]) x(id, next, delay, runs, missed, zone_data)
   where {SAME_JOB}
@@ -139,10 +139,10 @@ moved as (
 gone as (delete from rota.job where id = any(%(over_ids)s::uuid[]) returning id, name),
 remembered as ({REMEMBER}),
 held as (
-  update rota.job set held = true where id = any(%(held_ids)s::uuid[])
+  update rota.job set waits_for = 'limit' where id = any(%(held_ids)s::uuid[])
 ),
 broken as (
-  update rota.job j set paused = true, held = false, paused_reason = x.reason
+  update rota.job j set paused = true, waits_for = null, paused_reason = x.reason
   from unnest(%(broken_ids)s::uuid[], %(broken_reasons)s::text[]) x(id, reason)
   where {SAME_JOB}
 )
@@ -192,7 +192,7 @@ def _due(
     rows = [(queue, *rest) for _, queue, *rest in rows if queue is not None]
     if any_free:
         rows += yield Query(FREE, params)
-    jobs, plan = [Due(*job) for _queue, _due_at, _held, *job in rows], TickPlan(now)
+    jobs, plan = [Due(*job) for _queue, _due_at, _waits, *job in rows], TickPlan(now)
     live: dict[str, tuple[int, Beside | None]] = {}
     if taking_turns := [job.job_id for job in jobs if takes_turns(job.schedule)]:
         for job_id, own, backfilled, since, has_turn in (yield Query(ALIVE_JOBS, {"ids": text_array(taking_turns)})):
@@ -200,7 +200,7 @@ def _due(
     for job in jobs:
         own, beside = live.get(job.job_id, (0, None))
         plan.add(job, live=own, beside=beside)
-    return plan, [((0, queue), due_at) for queue, due_at, held, *_ in rows if not held] if rows else None
+    return plan, [((0, queue), due_at) for queue, due_at, waits, *_ in rows if not waits] if rows else None
 
 
 def _cancel_replaced(store: Base, plan: TickPlan) -> Steps[int]:

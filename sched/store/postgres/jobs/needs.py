@@ -11,7 +11,6 @@ from rota.sched.model.needs import ADDED, MOST_MEMBERS, UNKNOWN, Branch, Edge, F
 from rota.sched.model.states import is_admitted
 from rota.sched.store.postgres.ends import ticks_to_history
 from rota.sched.store.postgres.fragments import (
-    BEHIND,
     JOBS,
     NEEDS_NOTE,
     SAME_JOB,
@@ -175,12 +174,12 @@ returning e.waiter::text
 # So the notification carries that time.
 RELEASE = f"""
 with due as (
-  update rota.job j set needs = null,
-    next_run_at = case when j.order_key is null then greatest(j.scheduled_for, clock_timestamp()) else {BEHIND} end
+  update rota.job j set needs = null, waits_for = case when j.order_key is not null then 'turn' end,
+    next_run_at = case when j.order_key is null then greatest(j.scheduled_for, clock_timestamp()) end
   from {_IDS} where {SAME_JOB} returning j.next_run_at, j.queue, j.order_key
 ),
 noted as (insert into rota.order_note (order_key) select order_key from due where order_key is not null returning due_at)
-select {naming_at_commit(JOBS, "queue", "min(next_run_at)")} from due group by queue, next_run_at > clock_timestamp()
+select {naming_at_commit(JOBS, "queue", "min(next_run_at)")} from due where order_key is null group by queue, next_run_at > clock_timestamp()
 union all select {naming_at_commit(TURNS, "''", "min(due_at)")} from noted having count(*) > 0
 """
 

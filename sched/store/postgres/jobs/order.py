@@ -1,7 +1,6 @@
 """Statements for order keys (`sched/store/common/order.py`).
 
-A job that waits behind others has the due time BEHIND, which never comes. The trigger `leave_line` removes the place of
-a job that ends.
+A job that waits for its turn has no due time. The trigger `leave_line` removes the place of a job that ends.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -17,7 +16,6 @@ from rota.sched.store.postgres.fragments import (
     SHOWN_STATE,
     TURNS,
     array,
-    job_waits_for,
     naming,
     naming_at_commit,
     quoted,
@@ -78,15 +76,15 @@ with noted as (
     select ctid from rota.order_note where due_at <= now() order by due_at limit {NOTES} for update skip locked)) returning order_key
 ),
 first as materialized (
-  select l.order_key, p.job_id as id, (select {job_waits_for("turn", "j")} from rota.job j where j.id = p.job_id) as job,
+  select l.order_key, p.job_id as id, (select j.waits_for = 'turn' from rota.job j where j.id = p.job_id) as job,
     (select r.scheduled_for from rota.run r where r.job_id = p.job_id and {run_waits_for("turn", "r")} limit 1) as tick
   from (select distinct order_key from noted) l cross join lateral ({_FIRST}) p
 ),
 jobs as (
-  update rota.job j set next_run_at = greatest(j.scheduled_for,
+  update rota.job j set waits_for = null, next_run_at = greatest(j.scheduled_for,
     case when j.queue <> all(%(closed)s::text[]) or j.policy ? 'expires' then clock_timestamp() end)
   from (select x.id from first x cross join lateral (
-    select from rota.job j where x.job and {SAME_JOB} and {job_waits_for("turn", "j")} for no key update skip locked) locked) x
+    select from rota.job j where x.job and {SAME_JOB} and j.waits_for = 'turn' for no key update skip locked) locked) x
   where {SAME_JOB} returning j.id, j.part, j.queue, j.next_run_at as at
 ),
 runs as (
@@ -111,7 +109,7 @@ union all select '{TURNS}', null, null, null, null from noted having count(*) = 
 
 FIRST_JOBS = f"""
 select l.order_key, l.last, p.job_id::text, case when p.job_id is null then 'ended' else coalesce(
-    (select case when {job_waits_for("turn", "j")} then 'behind' else 'busy' end from rota.job j where j.id = p.job_id),
+    (select case when j.waits_for = 'turn' then 'behind' else 'busy' end from rota.job j where j.id = p.job_id),
     (select case when {run_waits_for("turn", "r")} then 'behind' else 'busy' end from rota.run r where r.job_id = p.job_id limit 1),
     (select 'dead' from rota.dead d where d.job_id = p.job_id limit 1), 'ended') end,
   case when p.died then not rota.is_called_off(p.job_id) else false end
@@ -145,8 +143,8 @@ from ((select order_key from rota.order_line order by order_key limit {SEARCHED}
   union (select order_key from rota.order_place order by job_id limit {SEARCHED})
   union (select order_key from rota.order_place where died limit {SEARCHED})) l
 cross join lateral ({_FIRST}) p cross join lateral (
-  select case when needs is not null then 'needs' when {job_waits_for("turn")} then 'behind' else 'scheduled' end,
-    case when {job_waits_for("turn")} then scheduled_for else next_run_at end, created_at, case when paused then paused_at end, queue
+  select case when needs is not null then 'needs' when waits_for = 'turn' then 'behind' else 'scheduled' end,
+    coalesce(next_run_at, scheduled_for), created_at, case when paused then paused_at end, queue
   from rota.job where id = p.job_id
   union all select case when {run_waits_for("turn")} then 'behind' else {SHOWN_STATE} end, due_at,
     case when {SHOWN_STATE} = '{SLEEPING}' then scheduled_for else coalesce(begun_at, due_at) end,

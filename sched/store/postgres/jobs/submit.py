@@ -48,8 +48,15 @@ lazy from rota.sched.store.postgres.jobs.changes import wake_at_commit
 _STORED = {**SUBMITTED, "json_order": "text"}
 _PLAIN = {"id": "uuid", **_STORED, "tick": "timestamptz", "delay": "float8"}
 _KEYED = {"scope": "text", "key": "text", "request": "text"}
-_RECURRING = {"schedule": "jsonb", "name": "text", "due": "timestamptz", "zone_data": "text", "request": "text"}
-"""The columns, with their types, for every job, for jobs with a key, and for schedules."""
+_RECURRING = {
+    "schedule": "jsonb",
+    "name": "text",
+    "due": "timestamptz",
+    "zone_data": "text",
+    "request": "text",
+    "waits_for": "text",
+}
+"""The columns, with their types, for every job, for jobs with a key, and for schedules and jobs that wait for others."""
 _dumps = json.JSONEncoder().encode
 _WRITTEN: dict[str, Callable[[Any], object]] = {
     **dict.fromkeys(("id", "delay"), array),
@@ -117,10 +124,13 @@ def _wake(part: str, queue: str, at: str, *, always: bool) -> str:
     return f"case when {sleeps_past(at)} then {naming(repr(JOBS), part, queue, at)} end"
 
 
-def _times(tick: str, delay: str, due: str = "") -> str:
-    """SQL for `next_run_at` and `scheduled_for`. `due` is the time of a schedule's first run."""
+def _times(tick: str, delay: str, *, recurring: bool = False) -> str:
+    """SQL for `next_run_at` and `scheduled_for`. With `recurring`, the row `i` has the columns of `_RECURRING`."""
     nominal = f"{tick}, clock_timestamp() + make_interval(secs => {delay})"
-    return f"greatest(coalesce({due and f'{due}, '}{nominal}), clock_timestamp()), coalesce({nominal})"
+    due = f"greatest(coalesce({'i.due, ' * recurring}{nominal}), clock_timestamp())"
+    if recurring:
+        due = f"case when i.waits_for is null then {due} end"
+    return f"{due}, coalesce({nominal})"
 
 
 @cache
@@ -163,7 +173,7 @@ def _stored(*, always_wake: bool, recurring: bool = False) -> str:
             if always_wake
             else f"case when {sleeps_past('w.at')} then pg_notify('{WAKE_CHANNEL}', '') end"
         )
-        wake = f"case when w.polled then {poll} else {wake} end"
+        wake = f"case when w.polled then {poll} when w.at is not null then {wake} end"
     return f"select w.ids, {wake} from ({found}) w"
 
 
@@ -177,7 +187,7 @@ def submit_text(*, keyed: bool, recurring: bool, new_queues: bool | None, always
     prepared one, so the planner would plan every submit again.
     """
     given = _given(keyed=keyed, recurring=recurring)
-    own = "schedule, name, zone_data, request, runs_left"
+    own = "waits_for, schedule, name, zone_data, request, runs_left"
     return f"""
 with input as materialized (
   select i.* from (select {", ".join(f"%({name})s::{kind}[] as {name}" for name, kind in given.items())} offset 0) given
@@ -186,9 +196,9 @@ with input as materialized (
 ),
 {KEYED if keyed else ""}{NEW_QUEUES if new_queues else ""}stored as (
   {INSERT}{f", {own}" if recurring else ""})
-  select i.id, {_PART.format("i.id")}, {_times("i.tick", "i.delay", "i.due" if recurring else "")},
+  select i.id, {_PART.format("i.id")}, {_times("i.tick", "i.delay", recurring=recurring)},
     {columns(_STORED, "i")}, clock_timestamp()
-    {", i.schedule, i.name, i.zone_data, case when i.name is not null then i.request end, (i.schedule ->> 'max_runs')::int" if recurring else ""}
+    {", i.waits_for, i.schedule, i.name, i.zone_data, case when i.name is not null then i.request end, (i.schedule ->> 'max_runs')::int" if recurring else ""}
   from input i
   {"where i.key is null or exists (select from keyed k where k.job_id = i.id)" if keyed else ""}
   order by {'i.name collate "C", ' if recurring else ""}i.id
@@ -364,8 +374,7 @@ def _store(
 ) -> Steps[dict[str, JobRef | Refused]]:
     """Stores jobs with distinct keys. Jobs that are missing from the result were not stored and need another try."""
     parts = {"keyed": any(job.key is not None for job in jobs), "recurring": now is not None}
-    # Jobs that wait for others also need the column `due`, as schedules do.
-    parts["recurring"] |= any(job.waiting_due for job in jobs)
+    parts["recurring"] |= any(job.waits_for for job in jobs)
     text = submit_text(**parts, new_queues=new_queues, always_wake=always_wake)
     rows = yield Query(text, _arrays(jobs, _given(**parts), now))
     answers: dict[str, JobRef | Refused] = {job_id: JobRef(job_id, duplicate=False) for job_id in _ids(rows)}
@@ -385,14 +394,13 @@ def _arrays(jobs: Sequence[NewJob], names: Collection[str], now: datetime | None
     return {name: _WRITTEN.get(name, sparse)(values[name]) for name in names}
 
 
-_TIMING = ("recurring", "tick", "delay", "schedule", "due", "zone_data")
+_TIMING = ("recurring", "tick", "delay", "schedule", "due", "zone_data", "waits_for")
 
 
 def _timing(job: NewJob, now: datetime | None) -> tuple[Any, ...]:
     """The columns `_TIMING` of a job. `tick` is None if the store's clock sets it."""
     when = job.when
     if isinstance(when, Once):
-        waiting = job.waiting_due
-        return False, when.at, when.after or 0, None, waiting and datetime.fromisoformat(waiting), None
+        return False, when.at, when.after or 0, None, None, None, job.waits_for
     first, due, mark = (None, None, None) if now is None else first_due(when, job.id, now)
-    return True, first, 0, Jsonb(when.to_json()), due, mark
+    return True, first, 0, Jsonb(when.to_json()), due, mark, None

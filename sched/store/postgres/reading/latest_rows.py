@@ -42,7 +42,11 @@ def latest(kind: RowKind, which: Filter) -> str:
     if kind == "job":
         return f"{rows('job', 'id', _LAST_ID)} job"
     if kind == "schedule":
-        states = ("not paused and not held", "not paused and held", "paused")  # each has an index
+        states = (
+            "not paused and waits_for is null",
+            "not paused and waits_for = 'limit'",
+            "paused",
+        )  # each has an index
         branches = (
             f"(select * from rota.job where schedule is not null and {state} limit {RECENT})" for state in states
         )

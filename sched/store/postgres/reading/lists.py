@@ -16,6 +16,7 @@ from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.limits.held import PAUSED_PREFIX
 from rota.sched.model.states import SLEEPING, STATES
+from rota.sched.model.waits import WAITING
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.limits.find_turns import held_queues
@@ -34,7 +35,6 @@ from rota.sched.store.postgres.fragments import (
     SHOWN_STATE,
     array,
     brief,
-    job_is_waiting,
     quoted,
     run_waits_for,
     tick,
@@ -88,7 +88,7 @@ class _List(NamedTuple):
 _JOBS = _List(
     "rota.job",
     at="created_at",
-    order="next_run_at",
+    order="next_run_at, waits_for desc",
     key="id",
     paged=("id",),
     state="case when paused or queue in (select name from rota.queue where queue.paused) then 'paused' else 'scheduled' end",
@@ -98,12 +98,12 @@ _LINE = "(select job.*, position from (select job_id, position from rota.order_p
 _HAS_NO_JOB = "(select true from rota.job j where j.id = run.job_id) is null"
 _WITH_PAUSED_RUNS = f"""(
   select id, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, paused, paused_by, paused_reason, paused_at,
-    held, version, name, schedule, runs_left, changes, needs from {{jobs}}
+    waits_for, version, name, schedule, runs_left, changes, needs from {{jobs}}
   union all (select distinct on (job_id) job_id, {JOB_TO_RUN}, scheduled_for,
-    coalesce(case when {run_waits_for("turn")} then ready_at end, nullif(coalesce(retry_at, due_at), {FOREVER}), scheduled_for),
+    case when {run_waits_for("turn")} then null else coalesce(nullif(coalesce(retry_at, due_at), {FOREVER}), scheduled_for) end,
     scheduled_for, true, coalesce(run.paused_by, p.paused_by),
     coalesce(run.paused_reason, p.paused_reason), coalesce(run.paused_at, p.paused_at),
-    false, 1, null::text, null::jsonb, null::int, null::jsonb, null::text
+    case when {run_waits_for("turn")} then 'turn' end, 1, null::text, null::jsonb, null::int, null::jsonb, null::text
   from rota.run left join rota.paused_run p using (job_id, scheduled_for)
   where case when coalesce(run.paused_by, p.paused_by) is not null then {_HAS_NO_JOB} end
   order by job_id desc, scheduled_for desc)) job"""
@@ -143,6 +143,7 @@ _EXPRESSIONS = {
     "scheduled_for": tick("scheduled_for"),
     "unknown_since": tick("unknown_since"),
     "queue_paused": "coalesce((select q.paused from rota.queue q where q.name = x.queue), false)",
+    "held": "waits_for is not distinct from 'limit'",
     "changes": "coalesce(changes, '[]')",
     "overdue": OVERDUE_JOB,
     "cancel_reason": f"coalesce(cancel_reason, {CANCELLED_FOR.format('x')})",
@@ -175,12 +176,14 @@ where kind = 'worker' and (state = 'live' or ended_at >= clock_timestamp() - mak
 
 
 def _jobs(rest: str) -> str:
-    """SQL for jobs that are not paused, by lane. `rest` limits the rows that are read in each lane.
+    """SQL for jobs that wait only for their time, by lane. `rest` limits the rows that are read in each lane.
 
     One-off jobs are read from the low watermark on. Schedules are read once per queue, with partition 0.
     """
     once = "j.part = lane.part and j.queue = lane.queue and j.schedule is null and not j.paused and j.next_run_at >= lane.low"
-    schedules = "lane.part = 0 and j.queue = lane.queue and j.schedule is not null and not (j.paused or j.held)"
+    schedules = (
+        "lane.part = 0 and j.queue = lane.queue and j.schedule is not null and not j.paused and j.waits_for is null"
+    )
     branches = (f"(select j.next_run_at from rota.job j where {where} {rest})" for where in (once, schedules))
     return f"""unnest(%(parts)s::smallint[], %(queues)s::text[], %(lows)s::timestamptz[]) lane(part, queue, low)
   cross join lateral ({" union all ".join(branches)}) due"""
@@ -192,8 +195,7 @@ select lane.queue, round(extract(epoch from clock_timestamp() - min(due.next_run
 from {_jobs(f"{_DUE} limit 1")} group by lane.queue
 """
 STATUS_DUE = f"select count(*)::int from (select from {_jobs(f'{_DUE} limit %(each)s')} limit %(each)s) x"
-_WAITING = f"and {job_is_waiting('j')} limit %(each)s"
-STATUS_WAITING = f"select count(*)::int from (select from {_jobs(_WAITING)} limit %(each)s) x"
+_WAITING = f"waits_for in ({', '.join(map(repr, WAITING))}) and not paused"
 STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each)s')} limit %(each)s) x"
 _RUN = f"{SHOWN_STATE} as state, queue, begun_at, {REACHED} as reached, coalesce(ready_at, retry_at) as at"
 STATUS_RUNS = f"""
@@ -322,7 +324,7 @@ def status(store: Base) -> Steps[StatusView]:
         )
     going = {queue["name"] for queue in queues if not queue["paused"]}
     jobs, estimated = yield from _count_jobs(walk, [queue["name"] for queue in queues], due.values())
-    waiting = yield from _in_lanes(STATUS_WAITING, walk, [queue["name"] for queue in queues])
+    waiting = yield from _count("job", _WAITING)
     dead = yield from _count("dead")
     days = yield from past_days()
     clashes = yield from store.clashes_now()
@@ -439,7 +441,7 @@ def _tests(of: _List, which: Filter) -> str:
     """The conditions of a filter."""
     own = {"state": f"{of.state} = %(state)s", "tick": "scheduled_for = %(tick)s"}
     if of.key == "id" and which.state == "waiting":
-        own["state"] = f"{job_is_waiting()} and not paused"
+        own["state"] = _WAITING
     tests = [test for name, test in own.items() if getattr(which, name) is not None]
     tests += [ASKS] if which.asks else []
     return " and ".join([*conditions(which, of.at, of.key, of.errors), *tests]) or "true"
@@ -507,9 +509,12 @@ def _due_jobs(walk: _Walk, queues: Sequence[str]) -> Steps[dict[str, _Total]]:
 
 def _count_jobs(walk: _Walk, queues: Sequence[str], due: Collection[_Total]) -> Steps[tuple[dict[str, int], list[str]]]:
     """The numbers of scheduled, paused and due jobs, and the names of the estimated ones."""
-    paused, held = (yield from _count("job", "paused")), (yield from _count("job", "held and not paused"))
-    ((waiting,),) = yield Query(STATUS_SCHEDULED, {**walk.lanes(queues), "each": COUNTED + 1})
-    scheduled = yield from _total("job", waiting + paused.n + held.n)
+    paused, waiting = (
+        (yield from _count("job", "paused")),
+        (yield from _count("job", "waits_for is not null and not paused")),
+    )
+    ((timed,),) = yield Query(STATUS_SCHEDULED, {**walk.lanes(queues), "each": COUNTED + 1})
+    scheduled = yield from _total("job", timed + paused.n + waiting.n)
     claimed = yield from _total("paused_run", (yield Query(STATUS_PAUSED))[0][0])
     paused = _Total(paused.n + claimed.n, paused.estimated or claimed.estimated)
     all_due = _Total(sum(each.n for each in due), any(each.estimated for each in due))
@@ -518,9 +523,8 @@ def _count_jobs(walk: _Walk, queues: Sequence[str], due: Collection[_Total]) -> 
     return {name: total.n for name, total in totals.items()}, estimated
 
 
-def _in_lanes(count: str, walk: _Walk, queues: Sequence[str], most: int | None = None) -> Steps[_Total]:
-    """The result of a statement that counts jobs by lane, or an estimate if there are more than `most`, by default COUNTED."""
-    most = most or COUNTED
+def _in_lanes(count: str, walk: _Walk, queues: Sequence[str], most: int) -> Steps[_Total]:
+    """The result of a statement that counts jobs by lane, or an estimate if there are more than `most`."""
     ((n,),) = yield Query(count, {**walk.lanes(queues), "each": most + 1})
     if n > most:  # extrapolate from partition 1: ids spread evenly, and it has no schedules
         ((sample,),) = yield Query(count, {**walk.lanes(queues, parts=[1]), "each": 10 * most})

@@ -23,6 +23,18 @@ SERVED = "interval '7 days'"
 """A queue is kept this long after a worker last served it. A handler's default queue is kept until its app has lacked the handler for this long."""
 
 
+def _queues_in(columns: str, which: str) -> str:
+    """SQL for the queues in a partial index of the jobs. It reads one entry for each value of the index's first columns."""
+    first = f"select {columns} from rota.job j where {which} and {{}} order by {columns} limit 1"
+    after = f"({columns}) > ({', '.join(f'seen.{each}' for each in columns.split(', '))})"
+    return f"""(with recursive seen as (({first.format("true")})
+  union all select later.* from seen cross join lateral ({first.format(after)}) later) select queue from seen)"""
+
+
+_IN_JOB_DUE = "schedule is null and not paused and next_run_at is not null"
+_WITH_WAITING = _queues_in("waits_for, queue", "waits_for is not null and not paused")
+
+
 def _unused(which: str) -> str:
     """SQL for queues without jobs, runs and workers.
 
@@ -37,11 +49,11 @@ with idle as materialized (
     and (select 1 from rota.served s where s.queue = q.name and s.seen_at > clock_timestamp() - {SERVED} limit 1) is null
     and (select 1 from rota.dead d where d.queue = q.name limit 1) is null
     and (select 1 from rota.job j where j.queue = q.name and j.paused limit 1) is null
-    and (select 1 from rota.job j where j.queue = q.name and j.held limit 1) is null
-    and (select 1 from rota.job j where j.queue = q.name and j.schedule is not null and not (j.paused or j.held) limit 1) is null
+    and q.name not in {_WITH_WAITING}
+    and (select 1 from rota.job j where j.queue = q.name and j.schedule is not null and not j.paused and j.waits_for is null limit 1) is null
     and not exists (
       select from generate_series(0, {PARTITIONS - 1}) p(part) cross join lateral (
-        select from rota.job j where j.part = p.part and j.queue = q.name and j.schedule is null and not j.paused limit 1) due)
+        select from rota.job j where j.part = p.part and j.queue = q.name and {_IN_JOB_DUE} limit 1) due)
 ),
 unused as (select name from idle where name not in (select r.queue from rota.run r))"""
 
@@ -50,20 +62,11 @@ UNUSED = f"{_unused('true')} select name from unused order by name"
 FORGET = f"""{_unused("q.name = any(%s)")}
 delete from rota.queue q using unused where q.name = unused.name and not q.paused returning q.name
 """
-
-
-def _queues_in(columns: str, which: str) -> str:
-    """SQL for the queues in a partial index of the jobs. It reads one entry for each value of the index's first columns."""
-    first = f"select {columns} from rota.job j where {which} and {{}} order by {columns} limit 1"
-    after = f"({columns}) > ({', '.join(f'seen.{each}' for each in columns.split(', '))})"
-    return f"""(with recursive seen as (({first.format("true")})
-  union all select later.* from seen cross join lateral ({first.format(after)}) later) select queue from seen)"""
-
-
 RESTORE = f"""
 insert into rota.queue (name)
-({_queues_in("part, queue", "schedule is null and not paused")}
-  union {_queues_in("queue", "schedule is not null and not paused and not held")})
+({_queues_in("part, queue", _IN_JOB_DUE)}
+  union {_queues_in("queue", "schedule is not null and not paused and waits_for is null")}
+  union {_WITH_WAITING})
 except select name from rota.queue order by 1 on conflict do nothing
 """
 
