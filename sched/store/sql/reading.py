@@ -133,6 +133,11 @@ def _time(kind: RowKind, c: Any) -> Any:
     return c.created_at if kind in {"job", "schedule"} else c.ended_at
 
 
+def _by_due_time(c: Any) -> list[Any]:
+    """The order of jobs. Those without a due time come last, although most databases sort null first."""
+    return [sa.case((c.next_run_at.is_(None), 1), else_=0), c.next_run_at, c.waits_for.desc()]
+
+
 def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     jobs = kind in {"job", "schedule"}
     paused = {name for (name,) in (yield Query(sa.select(t.queue.c.queue).where(t.queue.c.paused)))}
@@ -151,9 +156,7 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     elif which.state is not None:
         held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
         where.append(t.shown_state(c) == which.state if held is None else held if which.state == "paused" else ~held)
-    order = [at.desc(), c.scheduled_for.desc()]
-    if jobs:  # the databases disagree on where null goes
-        order = [sa.case((c.next_run_at.is_(None), 1), else_=0), c.next_run_at, c.waits_for.desc()]
+    order = _by_due_time(c) if jobs else [at.desc(), c.scheduled_for.desc()]
     if kind == "run":
         order = [t.asleep(c), c.claimed_at.desc(), c.scheduled_for.desc()]
     if jobs and which.order_key is not None:

@@ -21,7 +21,7 @@ def client(place):
 
 
 def waits(client):
-    return [(job["waits_for"], job["next_run_at"]) for job in client.jobs()]
+    return [(job["waits_for"], job["next_run_at"]) for job in client.jobs(limit=10)]
 
 
 @pytest.mark.parametrize(

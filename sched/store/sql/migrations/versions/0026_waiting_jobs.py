@@ -12,10 +12,8 @@ down_revision = "0025"
 _CHECK, _INDEX = "rota_job_waits_for_others", "rota_job_due"
 # A job without needs or an order key may have a reserved time as its own.
 _UPDATES = (
-    "update rota_job set waits_for = 'jobs', next_run_at = null"
-    " where needs is not null and next_run_at = '9999-12-30T00:00:00.000000Z'",
-    "update rota_job set waits_for = 'turn', next_run_at = null"
-    " where order_key is not null and next_run_at = '9999-12-29T00:00:00.000000Z'",
+    "update rota_job set waits_for = 'jobs', next_run_at = null where needs is not null and next_run_at = '9999-12-30T00:00:00.000000Z'",
+    "update rota_job set waits_for = 'turn', next_run_at = null where order_key is not null and next_run_at = '9999-12-29T00:00:00.000000Z'",
     "update rota_job set waits_for = 'limit' where held",
 )
 
