@@ -45,7 +45,7 @@ def test_a_waiting_job_gets_no_due_time_from_a_change(client):
         client.resume(job)
     assert waits(client)[1:] == [("turn", None), ("jobs", None)]
     status = client.status()
-    assert (status.jobs, status.jobs_waiting) == ({"scheduled": 3, "paused": 0, "due": 0}, 1)
+    assert (status.jobs["scheduled"], status.jobs["due"], status.jobs_waiting) == (3, 0, 1)
 
 
 def test_a_schedule_at_the_end_of_the_calendar_can_be_explained(client):

@@ -334,6 +334,6 @@ class LockedJob:
         }
 
     def _unchanged(self, version: int, *, changed: bool, run: str | None = None) -> Edited:
-        cursor, due = self.place.cursor, self.row.next_run_at and rfc3339(self.row.next_run_at)
+        cursor, due = self.place.cursor, rfc3339(self.place.due) if self.row.next_run_at else None
         ticks = edits.next_ticks(self.old.when, cursor, self.row.runs_left)
         return Edited(self.id, version, changed, rfc3339(cursor), due, run=run, next_ticks=ticks)
