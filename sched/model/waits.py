@@ -13,11 +13,7 @@ from rota.sched.model.states import SLEEPING
 
 FOREVER = "9999-12-01T00:00:00.000000Z"
 """The end of a wait without a timeout. A run that sleeps in such a wait has it as its `retry_at`."""
-BEHIND = "9999-12-29T00:00:00.000000Z"
-"""The `ready_at` of a redriven run that waits behind others with its order key."""
-HELD = "9999-12-31T00:00:00.000000Z"
-"""The `ready_at` of a run that a limit holds back on Postgres."""
-NEVER = HELD
+NEVER = "9999-12-31T00:00:00.000000Z"
 """The end of a limit's pause that lasts until a resume."""
 NO_QUEUE = ""
 """The queue in the `limits` of a run that the pause of its job holds (`limits/held.py`)."""
@@ -32,8 +28,6 @@ turn: the end of the earlier jobs of its order key.
 signal: a signal or the end of a child, without a timeout.
 nothing: it is running, or on its way to a worker, or a due run that the pause of its job holds.
 """
-READY: dict[WaitsFor, str] = {"turn": BEHIND, "limit": HELD}
-"""The `ready_at` of a run that waits for each of these."""
 AWAITED: dict[WaitsFor, str] = {"jobs": "other jobs", "turn": "its turn"}
 """The kinds in which a job has no due time, with their words, as in `waits for its turn`."""
 WAITING: dict[WaitsFor, str] = {"turn": "behind an order key"}
@@ -45,7 +39,7 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
     if "next_run_at" in row:
         # During a pause, no scheduler checks whether the run for which a schedule waits has ended.
         return "time" if row["held"] and row["paused"] else row["waits_for"] or "time"
-    if row.get("ready_at") == BEHIND:
+    if row.get("waits_for") == "turn":
         return "turn"
     if row.get("state") in {SLEEPING, "retrying"}:
         return "signal" if row["retry_at"] == FOREVER else "time"
@@ -55,9 +49,14 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
     return "limit" if row.get("state") == "held" and NO_QUEUE not in (row.get("limits") or ())[:1] else "nothing"
 
 
+def is_unpublished(run: Mapping[str, Any]) -> bool:
+    """Whether a live run stays in the store until a scheduler publishes it."""
+    return bool(run.get("ready_at") or run.get("waits_for"))
+
+
 def is_just_redriven(run: Mapping[str, Any]) -> bool:
     """Whether a live run was redriven, and no scheduler has published it since."""
-    return bool(run.get("state") == "waiting" and run.get("ready_at") and run.get("lineage"))
+    return bool(run.get("state") == "waiting" and is_unpublished(run) and run.get("lineage"))
 
 
 def is_waiting(row: Mapping[str, Any]) -> bool:

@@ -292,8 +292,10 @@ It has a table of its own, because each transaction that publishes or begins run
 RUN = [run.c[name] for name in Run._fields]
 """The columns of a `Run`, in order."""
 BACKFILLED = run.c.backfill.is_not(None)
+PUBLISHED = run.c.ready_at.is_(None) & run.c.waits_for.is_(None)
+"""Whether a live run needs no new message."""
 HAS_TURN = sa.or_(
-    run.c.state.in_(states_that(is_admitted)) & run.c.ready_at.is_(None),
+    run.c.state.in_(states_that(is_admitted)) & PUBLISHED,
     run.c.begun_at.is_not(None),
     run.c.dispatch == GIVEN_TURN,
 )
@@ -308,15 +310,11 @@ def of_run(table: sa.Table, key: RunKey) -> sa.ColumnElement[bool]:
     return sa.and_(table.c.job_id == key.job_id, table.c.scheduled_for == key.scheduled_for)
 
 
-BEHIND, FOREVER = waits.BEHIND, waits.FOREVER
+FOREVER = waits.FOREVER
 
 
 def job_is_waiting(columns: Any) -> sa.ColumnElement[bool]:
     return sa.and_(columns.waits_for.in_([*waits.WAITING]), ~columns.paused)
-
-
-def run_waits_for(what: waits.WaitsFor) -> sa.ColumnElement[bool]:
-    return sa.and_(run.c.ready_at == waits.READY[what])
 
 
 def asleep(columns: Any) -> sa.ColumnElement[bool]:

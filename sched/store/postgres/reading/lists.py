@@ -28,15 +28,13 @@ from rota.sched.store.postgres.fragments import (
     ALIVE,
     CANCELLED_FOR,
     FOREVER,
-    IS_HELD,
+    HELD,
     JOB_TO_RUN,
     LAST_ACTIVE,
-    NOT_HELD,
     SHOWN_STATE,
     array,
     brief,
     quoted,
-    run_waits_for,
     tick,
     whole_policy,
 )
@@ -100,10 +98,10 @@ _WITH_PAUSED_RUNS = f"""(
   select id, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, paused, paused_by, paused_reason, paused_at,
     waits_for, version, name, schedule, runs_left, changes, needs from {{jobs}}
   union all (select distinct on (job_id) job_id, {JOB_TO_RUN}, scheduled_for,
-    case when {run_waits_for("turn")} then null else coalesce(nullif(coalesce(retry_at, due_at), {FOREVER}), scheduled_for) end,
+    case when run.waits_for = 'turn' then null else coalesce(nullif(coalesce(retry_at, due_at), {FOREVER}), scheduled_for) end,
     scheduled_for, true, coalesce(run.paused_by, p.paused_by),
     coalesce(run.paused_reason, p.paused_reason), coalesce(run.paused_at, p.paused_at),
-    case when {run_waits_for("turn")} then 'turn' end, 1, null::text, null::jsonb, null::int, null::jsonb, null::text
+    case when run.waits_for = 'turn' then 'turn' end, 1, null::text, null::jsonb, null::int, null::jsonb, null::text
   from rota.run left join rota.paused_run p using (job_id, scheduled_for)
   where case when coalesce(run.paused_by, p.paused_by) is not null then {_HAS_NO_JOB} end
   order by job_id desc, scheduled_for desc)) job"""
@@ -113,7 +111,7 @@ select count(*)::int from (
   (select job_id from rota.paused_run p
     where (select true from rota.run where job_id = p.job_id and scheduled_for = p.scheduled_for) limit {COUNTED + 1})
   union (select job_id from rota.run r
-    where {IS_HELD} and limits like '{PAUSED_PREFIX}%' and paused_by is not null limit {COUNTED + 1})) run
+    where r.{HELD} and limits like '{PAUSED_PREFIX}%' and paused_by is not null limit {COUNTED + 1})) run
 where {_HAS_NO_JOB}
 """
 LISTS = {
@@ -197,15 +195,16 @@ from {_jobs(f"{_DUE} limit 1")} group by lane.queue
 STATUS_DUE = f"select count(*)::int from (select from {_jobs(f'{_DUE} limit %(each)s')} limit %(each)s) x"
 _WAITING = f"waits_for in ({', '.join(map(repr, WAITING))}) and not paused"
 STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each)s')} limit %(each)s) x"
-_RUN = f"{SHOWN_STATE} as state, queue, begun_at, {REACHED} as reached, coalesce(ready_at, retry_at) as at"
+_RUN = f"{SHOWN_STATE} as state, queue, begun_at, {REACHED} as reached, coalesce(ready_at, retry_at) as at, waits_for"
 STATUS_RUNS = f"""
 select state, queue, count(*)::int, round(extract(epoch from clock_timestamp() - min(begun_at))::numeric, 3)::float8,
-  bool_or(claimed or state <> '{SLEEPING}'), count(*) filter (where at is null or at <= (select clock_timestamp()))::int,
+  bool_or(claimed or state <> '{SLEEPING}'), count(*) filter (where coalesce(at <= (select clock_timestamp()), waits_for is null))::int,
   {tick("max(reached)")}
 from (
   select {_RUN}, true as claimed from rota.run where {ALIVE}
+  union all select {_RUN}, true from rota.run where waits_for = 'turn'
   union all (select {_RUN}, false from rota.run
-    where claimed_at > (select clock_timestamp()) and {NOT_HELD} order by claimed_at limit {COUNTED_ASLEEP + 1})) r
+    where claimed_at > (select clock_timestamp()) and waits_for is null order by claimed_at limit {COUNTED_ASLEEP + 1})) r
 group by state, queue
 """
 
@@ -307,7 +306,7 @@ def status(store: Base) -> Steps[StatusView]:
     for group in alive:
         runs[group.state] += group.n
         backlog[group.queue] += 0 if group.state == "running" else group.due
-    held = yield from _count("run", run_waits_for("limit"))
+    held = yield from _count("run", HELD)
     runs["held"] = held.n
     if many_asleep := runs[SLEEPING] > COUNTED_ASLEEP:
         runs[SLEEPING] += max(0, (yield from _estimate("run")) - runs.total())
