@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterable, Sequence
 
 from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
-from rota.sched.model import waits
 from rota.sched.model.attempts import AFTER_COMMIT, KEPT, LOG, Death
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.policy import TIES
@@ -139,17 +138,6 @@ IDLE, PENDING = state_that(is_idle), state_that(is_pending)
 
 HELD = "waits_for = 'limit'"
 """SQL that is true if a run is held. It is the condition of the index run_held."""
-BEHIND = f"timestamptz '{waits.BEHIND}'"
-
-
-def job_waits_for(what: waits.WaitsFor, of: str = "") -> str:
-    """SQL that is true if the job `of` waits for this, as `waits.waits_for` says. It can use the index of due times."""
-    return f"{columns(['next_run_at'], of)} = timestamptz '{waits.DUE[what]}'"
-
-
-def job_is_waiting(of: str = "") -> str:
-    times = ", ".join(f"timestamptz '{waits.DUE[what]}'" for what in waits.WAITING)
-    return f"{columns(['next_run_at'], of)} in ({times})"
 
 
 CANCELLED_FOR = (

@@ -61,7 +61,7 @@ def check_sql_store(store):
     with store._engine.begin() as connection:
         for table, row in inserts("rota_", None, more):
             connection.execute(sa.table(table, *map(sa.column, row)).insert(), row)
-        connection.exec_driver_sql("update rota_migration set version_num = '0025'")
+        connection.exec_driver_sql("update rota_migration set version_num = '0026'")
     store.migrate()
     with store._engine.begin() as connection:
         check(connection.exec_driver_sql, "rota_")

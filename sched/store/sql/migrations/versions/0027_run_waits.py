@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from alembic import op
 
 revision = "0027"
-down_revision = "0025"
+down_revision = "0026"
 
 _FOREVER, _BEHIND = "'9999-12-01T00:00:00.000000Z'", "'9999-12-29T00:00:00.000000Z'"
 _BEGUN = "coalesce(begun_at, scheduled_for)"
