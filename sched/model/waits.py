@@ -1,8 +1,7 @@
 """Says what a job or a live run waits for. Pure.
 
-A store has no column for that. It keeps a time in the year 9999, which never comes, in the column by which schedulers
-find due rows. So one index serves all kinds of waiting. The stores write these times. `explain` and the screens ask
-`waits_for`. The status and the filters ask its twins in SQL, `job_waits_for` and `run_waits_for` of each store.
+The stores keep that in the column `waits_for` of `job` and `run`. It is null if only the row's time holds it, or nothing.
+`explain` and the screens ask the function `waits_for`, which also tells these two cases apart.
 """
 
 from collections.abc import Mapping

@@ -88,7 +88,7 @@ def test_one_module_of_the_model_and_one_of_each_store_know_the_times_that_stand
         reads = isinstance(node, ast.Attribute) and ast.unparse(node.value) == "waits" and node.attr in times
         if imports or reads or any(re.search(r"9999-12-\d\d[T ]00", text) for text in texts(node)):
             found.add(path)
-    assert found == {"sched/model/waits.py", "sched/store/postgres/fragments.py", "sched/store/sql/tables.py"}
+    assert found == {"sched/model/waits.py"}
 
 
 def test_the_reference_has_exactly_the_codes_that_explain_gives():
