@@ -15,7 +15,7 @@ def test_deferred_runs_give_up_their_slots_and_messages_and_pass_their_limit_aga
         published = house.claim(scheduler)
         assert len(published) == 2
         refused = house.begins(worker, *published, handlers=["other"]).refused
-        assert [standing.dispatch for standing in refused.values()] == [0, 0]
+        assert [standing.dispatch for standing in refused.values()] == [None, None]
         deferred += published
     house.bed.pass_time(61)
     assert house.begin(worker, *deferred) == []

@@ -313,7 +313,7 @@ def test_the_runs_of_two_queues_that_have_waited_do_not_start_together(place):
     gate, published = two_that_have_waited(house)
     begins = house.begins(gate.worker, *published)
     assert [run.key.job_id for run in begins.begun] == [published[0].job_id]
-    assert [(each.dispatch, each.early) for each in begins.refused.values()] == [(0, False)]
+    assert [(each.dispatch, each.early) for each in begins.refused.values()] == [(None, False)]
     assert (gate.claim(), gate.states()) == ([], {"running": 1, "held": 1})
     house.bed.pass_time(3601)
     assert len(gate.begin()) == 1

@@ -196,7 +196,7 @@ STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each
 _RUN = f"state, queue, begun_at, {REACHED} as reached, coalesce(ready_at, retry_at) as at, waits_for"
 STATUS_RUNS = f"""
 select state, queue, count(*)::int, round(extract(epoch from clock_timestamp() - min(begun_at))::numeric, 3)::float8,
-  bool_or(claimed or state <> 'sleeping'), count(*) filter (where coalesce(at <= (select clock_timestamp()), waits_for is null))::int,
+  bool_or(claimed or waits_for is null), count(*) filter (where coalesce(at <= (select clock_timestamp()), waits_for is null))::int,
   {tick("max(reached)")}
 from (
   select {_RUN}, true as claimed from rota.run where {ALIVE}
