@@ -71,7 +71,7 @@ SHARED_ROWS = 50
 WARM_UP = 100
 """The number of jobs or calls before the clock starts. They open connections and prepare statements."""
 EMPTY_TABLES = f"""
-truncate rota.job, rota.run, rota.history, rota.dead, rota.limits, rota.handler, rota.order_line, rota.order_place;
+truncate rota.job, rota.run, rota.history, rota.dead, rota.limits, rota.pause, rota.handler, rota.order_line, rota.order_place;
 drop table if exists effect, shared, bare_job, bare_run, bare_history;
 create table effect (n int check (n >= 0));
 create table shared (id int primary key, total int not null default 0);

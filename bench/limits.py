@@ -47,8 +47,8 @@ PLAIN_RATE = """
 select count(*) / extract(epoch from max(ended_at) - min(begun_at))::float8 from rota.history where handler = 'noop'
 """
 COPY_LIMIT = """
-insert into rota.limits (name, handlers, key, code, own, state)
-select 'tenant:t' || n, handlers, key, code, own, state from rota.limits, generate_series(1, %s) n
+insert into rota.limits (name, handlers, key, code, own, gauge_state)
+select 'tenant:t' || n, handlers, key, code, own, gauge_state from rota.limits, generate_series(1, %s) n
 """
 CASES = ("nothing", "keys", "limits", "holding limits")
 OTHER = "limited"

@@ -13,7 +13,6 @@ lazy from rota.sched.client.client import Client
 lazy from rota.sched.client.explain.reasons import why_paused
 lazy from rota.sched.client.members import outlasting_begun
 lazy from rota.sched.model.limits import (
-    NEVER,
     EnforceLimits,
     LimitChange,
     PauseLimit,
@@ -120,7 +119,7 @@ def resume(name: Name, client: Client, key: str | None) -> None:
     keys = [each["key"] for each in before.get("paused_keys", ())]
     if key is not None and change.key not in keys:
         output.complain(f"key {key!r} of limit {name} was not paused: `rota limits list` shows the pauses")
-    elif not (keys or before.get("paused_until") or before.get("trying")):
+    elif not (keys or before.get("paused") or before.get("trying")):
         output.complain(f"limit {name} was not paused: `rota limits list` shows the pauses")
 
 
@@ -145,10 +144,10 @@ def _row(client: Client, name: str) -> Row:
 
 
 def _state(row: Row) -> str:
-    if row["paused_until"] is None:
+    if not row["paused"]:
         if keys := row.get("paused_keys"):
             return f"{count_text(len(keys), 'key')} paused"
         return "testing whether the service is back" if row["trying"] else "holds runs" if row["held"] else "open"
-    until = "it is resumed" if row["paused_until"] == NEVER else output.when(row["paused_until"])
+    until = output.when(row["paused_until"]) if row["paused_until"] else "it is resumed"
     who = f" by {row['paused_by']}" if row["paused_by"] else ""
     return f"paused until {until}{who}{why_paused(row)}"

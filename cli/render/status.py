@@ -186,10 +186,10 @@ def _limits(view: StatusView, width: int) -> list[Text]:
     form = f"{{:{name}}} {{:>9}} {{:>9}} {{:>19}}"
     lines = [Text(), Text(form.format("LIMIT", "ACTIVE", "HELD", "OLDEST SINCE"), "bold")]
     for limit in view.limits:
-        if limit["held"] or limit["paused_until"] or limit["paused_keys"]:
+        if limit["held"] or limit["paused"] or limit["paused_keys"]:
             cells = (cut(limit["name"], name), limit["active"], limit["held"], when(limit["since"]) or "-")
-            lines.append(Text(form.format(*cells), "yellow" if limit["paused_until"] else ""))
-        if limit["paused_until"]:
+            lines.append(Text(form.format(*cells), "yellow" if limit["paused"] else ""))
+        if limit["paused"]:
             lines.append(Text(cut(f"  paused by {limit['paused_by']}{why_paused(limit)}", width), "yellow"))
         if keys := [key_text(each["key"]) for each in limit["paused_keys"]]:
             lines.append(Text(cut(f"  paused limit keys ({len(keys)}): {', '.join(keys[:width])}", width), "yellow"))

@@ -32,7 +32,6 @@ from rota.sched import watchdog
 from rota.sched.base.errors import NotFound, Refused, RotaError, Unreachable, UsageError
 from rota.sched.base.stalls import SILENT
 from rota.sched.model.filters import RUN_FILTERS
-from rota.sched.model.limits import NEVER
 from rota.sched.store import open_store
 from starlette.applications import Starlette
 from starlette.middleware import Middleware
@@ -56,7 +55,7 @@ _TEMPLATES = jinja2.Environment(
     lstrip_blocks=True,
 )
 _TEMPLATES.filters |= WORDS
-_TEMPLATES.globals.update(NEVER=NEVER, RUN_FILTERS=RUN_FILTERS, screens=SCREENS, actions=ACTIONS)
+_TEMPLATES.globals.update(RUN_FILTERS=RUN_FILTERS, screens=SCREENS, actions=ACTIONS)
 
 
 def console(settings: Settings, access: Access) -> Starlette:

@@ -86,8 +86,6 @@ class Run(NamedTuple):
     unknown_since: when a worker first lacked the run's handler.
     limits: the limits that the run has to pass (`rota.sched.model.limits.gates`).
     backfill: who has backfilled the tick, and why it was missed.
-    paused_by, paused_reason, paused_at: the pause of a run whose job has no row to record it. A job that runs once
-        loses its row when a scheduler claims it.
     app: the app whose code declares the run's schedule.
     predecessor: the job that this run's job has replaced, and for whose end the run waits.
     reported_death, reported_handler: for an `on_dead` job and its descendants, the run that died, and its handler.
@@ -130,9 +128,6 @@ class Run(NamedTuple):
     result: str | None = None
     limits: str | None = None
     backfill: str | None = None
-    paused_by: str | None = None
-    paused_reason: str | None = None
-    paused_at: str | None = None
     app: str | None = None
     predecessor: str | None = None
     reported_death: str | None = None

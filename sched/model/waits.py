@@ -21,8 +21,6 @@ NEEDS = "9999-12-30T00:00:00.000000Z"
 """The due time of a job that waits for other jobs."""
 HELD = "9999-12-31T00:00:00.000000Z"
 """The `ready_at` of a run that a limit holds back on Postgres."""
-NEVER = HELD
-"""The end of a limit's pause that lasts until a resume."""
 NO_QUEUE = ""
 """The queue in the `limits` of a run that the pause of its job holds (`limits/held.py`)."""
 

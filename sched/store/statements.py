@@ -80,7 +80,10 @@ class Statements(Protocol):
         """Locks a queue or job. Returns the store's time, and whether it is paused. None if it does not exist."""
 
     def write_pause(self, name: str, state: Paused, *, queue: bool) -> Steps[None]:
-        """Pauses or resumes a queue or job. A resumed job is due now at the earliest."""
+        """Pauses or resumes a queue or job. A resumed job is due now at the earliest.
+
+        For a queue, it only sets the flag. `write_limits` has stored the pause before, as that of the limit `queue:NAME`.
+        """
 
     def unsubmittable(self, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]:
         """Finds the jobs (user, handler, queue, tenant) that AMQP users may not submit, or whose queue is unknown. Returns the reasons by index."""

@@ -17,12 +17,13 @@ _OF_JOBS = (
         "served",
         "run_checkpoint",
         "run_start",
+        "pause",
     ),
     *("former_name", "former_key", "applied_schedule", "replaced_job", "key_runner", "latest_start", "regating"),
     *("mailbox_lease", "mailbox_binding", "mailbox_letter"),
     *("order_line", "order_place", "order_note"),
 )
-POSTGRES_CONTENT = (*_OF_JOBS, "dead", "history", "limits", "run_progress", "cancelled_run", "paused_run")
+POSTGRES_CONTENT = (*_OF_JOBS, "dead", "history", "limits", "run_progress", "cancelled_run")
 SQL_CONTENT = (*_OF_JOBS, "limit")
 """The tables that jobs and workers fill. A store still works after someone has emptied them."""
 

@@ -92,7 +92,7 @@ def test_crn_11_a_stored_schedule_that_never_fires_is_paused_with_a_reason(house
     never = """update rota.job set schedule = '{"cron": "0 0 31 4 *"}', next_run_at = '0001-01-01Z' where id = %s"""
     house.sql(never, bad.id)
     assert [d.job_id for d in house.claim(scheduler)] == [good.id]
-    assert "never fires" in house.sql("select paused_reason from rota.job where id = %s", bad.id)[0][0]
+    assert "never fires" in house.sql("select paused_reason from rota.pause where target = %s", bad.id)[0][0]
     assert house.claim(scheduler) == []
 
 

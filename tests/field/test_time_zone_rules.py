@@ -109,6 +109,8 @@ def test_tzd_07_a_zone_that_no_longer_exists_pauses_only_its_own_schedule(house)
       next_run_at = now() - interval '1 minute' where id = %s"""
     house.sql(unknown, gone.id)
     assert [d.job_id for d in house.claim(scheduler)] == [good.id]
-    paused, reason = house.sql("select paused, paused_reason from rota.job where id = %s", gone.id)[0]
+    paused, reason = house.sql(
+        "select paused, paused_reason from rota.job left join rota.pause on target = id::text where id = %s", gone.id
+    )[0]
     assert paused
     assert "'Asia/Atlantis' does not exist" in reason

@@ -14,7 +14,6 @@ from psycopg import sql
 from psycopg.types.json import Jsonb
 from rota.sched.base.durations import shifted
 from rota.sched.base.ids import PARTITIONS
-from rota.sched.model.limits import NEVER
 from rota.sched.scheduler import claims
 from rota.sched.store.lane_store import START
 from rota.sched.store.postgres.fragments import WAKE_CHANNEL
@@ -33,7 +32,7 @@ if TYPE_CHECKING:
 TIMES = """
 select table_name, array_agg(column_name::text) from information_schema.columns
 where table_schema = 'rota' and data_type = 'timestamp with time zone' and table_name !~ '^(member|history_)'
-  and (column_name <> 'scheduled_for' or table_name not in ('run', 'dead', 'history', 'run_checkpoint', 'cancelled_run', 'paused_run', 'run_start', 'step', 'signal', 'stream'))
+  and (column_name <> 'scheduled_for' or table_name not in ('run', 'dead', 'history', 'run_checkpoint', 'cancelled_run', 'run_start', 'step', 'signal', 'stream'))
   and column_name <> 'after_tick'
 group by table_name
 """
@@ -85,11 +84,11 @@ class PostgresTestbed:
         ):
             errors[-1]["at"] = shifted(errors[-1]["at"], -seconds)  # when a worker has handed the run back
             self.sql("update rota.run set errors = %s where job_id = %s and scheduled_for = %s", Jsonb(errors), *key)
-        for name, state in self.sql("select name, state from rota.limits"):
-            for key in {"until", "since", "heard", "tried", "swept"} & state.keys():
-                state[key] = state[key] if state[key] == NEVER else shifted(state[key], -seconds)
+        for name, state in self.sql("select name, gauge_state from rota.limits"):
+            for key in {"heard", "tried", "swept"} & state.keys():
+                state[key] = shifted(state[key], -seconds)
             state["next"] = {scope: at - seconds for scope, at in state.get("next", {}).items()}
-            self.sql("update rota.limits set state = %s where name = %s", Jsonb(state), name)
+            self.sql("update rota.limits set gauge_state = %s where name = %s", Jsonb(state), name)
 
     def wake(self) -> None:
         for scheduler in self.scheduling.schedulers.values():

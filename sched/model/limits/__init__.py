@@ -19,7 +19,6 @@ from rota.sched.base.arguments import MOST, check_count, check_filled, check_tex
 from rota.sched.base.durations import UNITS, duration_text
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import check_name
-from rota.sched.model.limits.breaker import NEVER as NEVER
 from rota.sched.model.limits.breaker import Breaker as Breaker
 from rota.sched.model.limits.breaker import PauseLimit as PauseLimit
 from rota.sched.model.limits.breaker import ReportOutcomes as ReportOutcomes

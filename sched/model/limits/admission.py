@@ -349,6 +349,7 @@ def overview(
 def _pause(circuit: Circuit) -> dict[str, Any]:
     pause = circuit.state if circuit.paused else {}
     return {
+        "paused": circuit.paused,
         "paused_until": pause.get("until"),
         "paused_by": pause.get("by"),
         "paused_reason": pause.get("why"),

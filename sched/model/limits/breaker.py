@@ -7,11 +7,11 @@ from typing import Any
 from rota.sched.base.arguments import check_count, check_flags, check_text, quoted
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
-from rota.sched.model.limits.circuit import NEVER, Circuit, circuit_of
+from rota.sched.model.limits.circuit import Circuit, circuit_of
 from rota.sched.model.limits.gates import SWEPT, StoredLimit, given_key
 from rota.sched.model.policy import Duration, Errors, classes, positive
 
-__all__ = ["NEVER", "Breaker", "PauseLimit", "ReportOutcomes"]
+__all__ = ["Breaker", "PauseLimit", "ReportOutcomes"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ class PauseLimit:
         if self.seconds == 0:
             circuit.close()
         else:
-            circuit.pause(self.seconds, self.by, self.reason, extend=self.extend)
+            circuit.pause(self.seconds, self.by, self.reason or None, extend=self.extend)
 
     def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:
         """Pauses or resumes the whole limit. A resume also ends the pauses of its limit keys."""

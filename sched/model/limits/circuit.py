@@ -11,7 +11,7 @@ row, and a scheduler reads only the rows of the keys whose runs it might start, 
 
 The entries of the state:
 
-    until, since, by, why   the pause
+    until, since, by, why   the pause, which a store keeps in its table `pause`; `until` is None if it lasts until a resume
     last, heard             the latest outcomes (1 for a fault), and the time of the latest start or end
     out                     the runs that have started, and whose outcomes are not yet in `last`
     opened                  how often the breaker has opened since it was closed
@@ -27,7 +27,6 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from rota.sched.base.durations import rfc3339, seconds_between
-from rota.sched.model.waits import NEVER as NEVER  # noqa: PLC0414
 lazy from rota.sched.model.limits.gates import StoredLimit
 
 LEVELS = 8
@@ -55,7 +54,8 @@ class Circuit:
 
     @property
     def paused(self) -> bool:
-        return bool(self.state.get("until", "") > self._time)
+        until = self.state.get("until", "")
+        return until is None or bool(until > self._time)
 
     @property
     def trying(self) -> bool:
@@ -65,7 +65,8 @@ class Circuit:
     @property
     def idle(self) -> bool:
         """Whether the last pause and outcome are too old to matter, so that the state can be deleted."""
-        return self._latest <= self._ago(self._within + self._breaker.get("cap", 0) * ("opened" in self.state))
+        matters = self._within + self._breaker.get("cap", 0) * ("opened" in self.state)
+        return not self.paused and self._latest <= self._ago(matters)
 
     @property
     def _within(self) -> float:
@@ -73,7 +74,7 @@ class Circuit:
 
     @property
     def _latest(self) -> str:
-        return str(max(self.state.get(name, "") for name in ("until", "heard")))
+        return str(max(self.state.get(name) or "" for name in ("until", "heard")))
 
     def _ago(self, seconds: float) -> str:
         return rfc3339(self._now - timedelta(seconds=min(seconds, 1e9)))
@@ -82,10 +83,15 @@ class Circuit:
 
     def pause(self, seconds: float | None, by: str, why: str | None, *, extend: bool = False) -> None:
         """Pauses for some seconds, or without an end. With `extend`, keeps a pause that ends later."""
-        until = NEVER if seconds is None else rfc3339(self._now + timedelta(seconds=seconds))
-        if not (extend and self.state.get("until", "") >= until):
+        until = None if seconds is None else rfc3339(self._now + timedelta(seconds=seconds))
+        if not (extend and self._lasts_until(until)):
             self.state.update(until=until, by=by, why=why, since=self._time)
             self.state.pop("out", None)  # a pause withdraws published runs, which must not count as successes
+
+    def _lasts_until(self, time: str | None) -> bool:
+        """Whether there is a pause that does not end before this time. None stands for the resume."""
+        until = self.state.get("until", "")
+        return until is None or (time is not None and until >= time)
 
     def close(self) -> None:
         """Ends the pause, and closes the breaker."""
@@ -109,7 +115,7 @@ class Circuit:
             return
         if ended := self._ended(active):
             self._note("0" * ended)
-        if "opened" not in state or newest >= state.get("tried", NEVER):
+        if "opened" not in state or ("tried" in state and newest >= state["tried"]):
             return
         level = state.get("level", 0) if state.get("left") else 2 * state.get("level", 0) or 1
         if level > LEVELS or self._quiet_until(min(since, self._time)):
@@ -122,9 +128,10 @@ class Circuit:
         return time > self._latest and seconds_between(self._latest, time) > self._within
 
     def wait(self) -> float:
-        """The time in seconds until a run may start. Infinite if a probe has to end first."""
+        """The time in seconds until a run may start. Infinite if a resume or the end of a probe has to come first."""
         if self.paused:
-            return (datetime.fromisoformat(self.state["until"]) - self._now).total_seconds()
+            until = self.state["until"]
+            return math.inf if until is None else (datetime.fromisoformat(until) - self._now).total_seconds()
         return math.inf if self.state.get("left") == 0 else 0.0
 
     def take(self) -> None:
@@ -139,7 +146,7 @@ class Circuit:
         """Says why `wait` keeps runs from starting."""
         if not self.paused:
             return "its breaker is testing whether the service is back"
-        until = "it is resumed" if self.state["until"] == NEVER else self.state["until"]
+        until = self.state["until"] or "it is resumed"
         who = f" by {self.state['by']}" if self.state.get("by") else ""
         return f"paused until {until}{who}" + (f": {why}" if (why := self.state.get("why")) else "")
 

@@ -161,7 +161,7 @@ class StoredLimit:
     @property
     def useless(self) -> bool:
         """Whether nothing uses the limit any more."""
-        return not (self.handlers or self.own or self.state.get("until") or SWEPT in self.state)
+        return not (self.handlers or self.own or "until" in self.state or SWEPT in self.state)
 
 
 def gates(limits: Iterable[StoredLimit], run: Any, *, alone: bool) -> str | None:

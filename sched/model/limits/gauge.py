@@ -6,9 +6,9 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Any, Literal, NamedTuple
 
-from rota.sched.base.durations import duration_text
+from rota.sched.base.durations import duration_text, rfc3339
 from rota.sched.model.limits import JOB, StoredLimit, key_text, rate_text
-from rota.sched.model.limits.circuit import KEY_ROW, NEVER, Circuit, circuit_of, key_row
+from rota.sched.model.limits.circuit import KEY_ROW, Circuit, circuit_of, key_row
 from rota.sched.model.limits.gates import SWEPT, barrier_owner
 from rota.sched.model.limits.groups import HeldGroup, Slot, gates_in, queue_in
 from rota.sched.model.limits.pace import LEAD, MOMENT
@@ -40,7 +40,7 @@ class Gauge:
 
     def __init__(self, limit: StoredLimit, now: datetime) -> None:
         self.limit, self.state = limit, dict(limit.state)
-        self._time, self._rule = now.timestamp(), limit.rule()
+        self._time, self._now, self._rule = now.timestamp(), rfc3339(now), limit.rule()
         self._each, self._keys = limit.code.get("each") or {}, limit.own.get("keys", {}).values()
         self._rated = limit.has_rate
         self._next = {name: at for name, at in self.state.get("next", {}).items() if at <= self._time + _SOON}
@@ -73,13 +73,13 @@ class Gauge:
     def holds(self, key: str, since: str) -> None:
         """Records that runs of this key have been held `since` this time, which the breakers need."""
         for scope in (None, key):
-            if scope in self.circuits and since < self._since.get(scope, NEVER):
+            if scope in self.circuits and since < self._since.get(scope, self._now):
                 self._since[scope] = since
 
     def recover(self) -> None:
         """Advances the breakers. Call it after all slots and held runs have been recorded."""
         for scope, circuit in self.circuits.items():
-            circuit.recover(self.used[scope], self._newest.get(scope, ""), self._since.get(scope, NEVER))
+            circuit.recover(self.used[scope], self._newest.get(scope, ""), self._since.get(scope, self._now))
 
     def _circuits(self, key: str) -> list[Circuit]:
         return [self.circuits[scope] for scope in (None, key) if scope in self.circuits]

@@ -24,15 +24,11 @@ class HeldRun(NamedTuple):
     """The columns of a held run that a pause changes.
 
     limits: JSON text.
-    by, at, reason: who paused the run, when and why. Set only if its job has no row to record that.
     again: the run returns to the schedulers, and has to pass its limits again.
     """
 
     tick: str
     limits: str
-    by: str | None = None
-    at: str | None = None
-    reason: str | None = None
     again: bool = False
 
 
@@ -72,13 +68,10 @@ def pauses_at_once(run: Mapping[str, Any]) -> bool:
     return run["state"] == "waiting" and not (run["begun_at"] or run["backfill"] or run["lineage"])
 
 
-def paused(run: Mapping[str, Any], by: str | None = None, at: str | None = None, reason: str | None = None) -> HeldRun:
-    """Returns the columns that pause a run. A held run needs a gate, so one without limits gets that of its own job.
-
-    Pass `by`, `at` and `reason` only if its job has no row to record them.
-    """
+def paused(run: Mapping[str, Any]) -> HeldRun:
+    """Returns the columns that pause a run. A held run needs a gate, so one without limits gets that of its own job."""
     limits = run["limits"] or [run["queue"], [JOB + run["job_id"], ""]]
-    return HeldRun(run["scheduled_for"], with_queue(limits, NO_QUEUE), by, at, reason)
+    return HeldRun(run["scheduled_for"], with_queue(limits, NO_QUEUE))
 
 
 def resumed(run: Mapping[str, Any]) -> HeldRun:

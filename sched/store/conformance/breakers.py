@@ -17,7 +17,7 @@ def _fail(gate: _Gate, run: Begun, key: str | None = None, *, again: bool = Fals
     """Reports a failure to the breaker as a worker does, and ends the attempt. Returns whether the limit is paused."""
     row = gate.change(ReportOutcomes("smtp", "1", "worker 1", "ConnectionError: refused", key, again))["smtp"]
     gate.end(run, kind="snooze", seconds=1, redispatch=True)
-    return row["paused_until"] is not None
+    return bool(row["paused"])
 
 
 def _keys(begun: list[Begun]) -> list[int]:

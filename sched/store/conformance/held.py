@@ -207,7 +207,7 @@ def test_a_pause_stops_a_first_attempt_whose_message_is_in_the_broker(
 def test_the_pause_of_a_queue_is_the_pause_of_its_limit(house: House) -> None:
     def paused() -> tuple[list[str], list[str]]:
         queues, limits = house.run(house.store.status()).queues, house.run(house.store.limits())
-        return [q["paused_by"] for q in queues if q["paused"]], [q["paused_by"] for q in limits if q["paused_until"]]
+        return [q["paused_by"] for q in queues if q["paused"]], [q["paused_by"] for q in limits if q["paused"]]
 
     house.submit(house.job())
     house.change("mail", Pause(_ME, queue=True))

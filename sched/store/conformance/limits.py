@@ -362,7 +362,7 @@ def test_a_breaker_opens_and_lets_more_and_more_runs_through(house: House) -> No
 
     def report(outcomes: str) -> str | None:
         row = gate.change(ReportOutcomes("stripe", outcomes, "worker 1", "ConnectionError: refused"))["stripe"]
-        return None if row["paused_until"] is None else str(row["paused_reason"])
+        return str(row["paused_reason"]) if row["paused"] else None
 
     assert (report("001"), report("01")) == (None, "its breaker is open: ConnectionError: refused")
     gate.end(*first, kind="snooze", seconds=1, redispatch=True)

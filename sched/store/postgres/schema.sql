@@ -56,11 +56,8 @@ create table rota.job (
   created_at timestamptz not null,
   version integer not null default 1,       -- 1, plus 1 for each change of its definition
   changes jsonb,                            -- an array, the latest last: what was done, when, by whom, and why
-  paused boolean not null default false,
-  paused_by text,                           -- null if a scheduler paused it, and not a user
+  paused boolean not null default false,    -- the table `pause` says who paused it, when and why
   members_paused boolean,                   -- its members are paused with it, including those that are added during the pause
-  paused_reason text,
-  paused_at timestamptz,
   runs integer,                             -- ticks that have become runs; null before the first
   -- The checks refuse rows, written by hand, that would make a whole claim fail.
   constraint job_args check (jsonb_typeof(args) = 'object'),
@@ -128,9 +125,6 @@ create table rota.run (
   cancel_reason text,                       -- who cancelled it, and why
   lineage jsonb,                            -- an array, one entry for each redrive: when, by whom, and the cause of death
   backfill text,                            -- who has backfilled the tick, and why it was missed; null for other runs
-  paused_by text,                           -- who paused this held run, if its job has no row; otherwise null
-  paused_reason text,
-  paused_at timestamptz,
   primary key (job_id, scheduled_for),
   constraint run_owned check ((state = 'running') = (owner is not null and fence is not null)),
   constraint run_retry check ((state = 'retrying') = (retry_at is not null))
@@ -276,13 +270,16 @@ create table rota.cancelled_run (           -- runs that were cancelled during a
   primary key (job_id, scheduled_for)
 );
 
-create table rota.paused_run (              -- runs that were paused after their job had left `job`; they are held instead of starting again
-  job_id uuid not null,                     -- not in `run`, for the same reason as `cancelled_run`
-  scheduled_for timestamptz not null,
-  paused_by text not null,
-  paused_at timestamptz not null,
+-- All pauses (sched/store/pauses.py). A run has one of its own only after its job has left `job`, and is held instead of starting
+-- again. That pause is not in `run`, for the same reason as `cancelled_run`. The pause of a queue is that of its limit queue:NAME.
+create table rota.pause (
+  kind text not null,                       -- job, run or limit
+  target text not null,                     -- the job's id, JOB@TICK, or the name of a row of `limits`
+  paused_by text,                           -- null if a scheduler paused a job whose schedule it cannot compute
+  paused_at timestamptz,
   paused_reason text,
-  primary key (job_id, scheduled_for)
+  paused_until timestamptz,                 -- null if it lasts until a resume; only the pause of a limit can end by itself
+  primary key (kind, target)
 );
 
 create table rota.former_key (              -- keys that `on_conflict="keep"` has taken from dead jobs; a redrive gives them back
@@ -303,10 +300,7 @@ create table rota.queue (
   name text primary key,
   cap integer not null default 20000,       -- the most runs that are published but have not begun
   created_at timestamptz not null default clock_timestamp(),
-  paused boolean not null default false,
-  paused_by text,
-  paused_reason text,
-  paused_at timestamptz
+  paused boolean not null default false     -- the table `pause` has a pause without an end for the limit queue:NAME
 );
 
 -- A run that has limits is `held` until each of them has room, and while it is paused.
@@ -316,7 +310,7 @@ create table rota.limits (
   key text,                                 -- the argument whose value is a run's key in this limit, or the word tenant
   code jsonb not null default '{}',         -- the rules from the code
   own jsonb not null default '{}',          -- the rules that users have set, which override them
-  state jsonb not null default '{}'         -- its pause, its circuit breaker, and which key is served next
+  gauge_state jsonb not null default '{}'   -- its circuit breaker, and which key is served next
 ) with (fillfactor = 50);
 
 create table rota.latest_start (            -- when a run last began under each rate limit; sched/model/limits/pace.py has the rule
@@ -647,7 +641,7 @@ create index signal_unread on rota.signal (job_id) where follows and taken_by is
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0904');
+insert into rota.migration values ('0907');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

@@ -15,6 +15,8 @@ from rota.sched.model.run import claimed, never_ran
 from rota.sched.model.states import is_pending
 from rota.sched.model.waits import due_waits_for
 from rota.sched.store.common.changes import Paused, StoredJob
+from rota.sched.store.pauses import StoredPause, flagged_by
+from rota.sched.store.sql import pauses
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import allowed
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, locking, portions
@@ -110,7 +112,10 @@ def lock_job(store: Base, job_id: str, sender: Sender | None) -> Steps[StoredJob
     row: Any = rows[0]
     now = yield from store.now()
     states = yield Query(sa.select(t.run.c.state).where(t.run.c.job_id == job_id, t.run.c.ended_at.is_(None)))
-    values = {name: getattr(row, name) for name in StoredJob._fields if name not in {"now", "live"}}
+    values = {name: getattr(row, name) for name in StoredJob._fields if name in t.job.c}
+    if row.paused:
+        pause = yield from pauses.lock_stored("job", job_id)
+        values |= {"paused_by": pause.by, "paused_reason": pause.reason}
     values["policy"] = from_columns(row)
     for name in ("args", "schedule", "policy", "changes"):
         values[name] = json.loads(values[name] or "null")
@@ -125,9 +130,10 @@ def redefine(store: Base, job_id: str, columns: Mapping[str, Any]) -> Steps[None
     yield from check_packet(store.dialect, [columns["args"]])
     yield from add_queues(store, {columns["queue"]})
     now = yield from store.now()
-    ((queue, by, paused),) = yield Query(
-        sa.select(t.job.c.queue, t.job.c.paused_by, t.job.c.paused).where(t.job.c.id == job_id).with_for_update()
-    )
+    ((queue, paused),) = yield Query(sa.select(_j.queue, _j.paused).where(_j.id == job_id).with_for_update())
+    if paused and (yield from pauses.lock_stored("job", job_id)).by is None:
+        paused = False
+        yield from pauses.delete_pauses("job", [job_id])
     due = rfc3339(columns["next_run_at"])
     changed = {
         **columns,
@@ -135,11 +141,9 @@ def redefine(store: Base, job_id: str, columns: Mapping[str, Any]) -> Steps[None
         **to_columns(columns["policy"]),
         "scheduled_for": rfc3339(columns["scheduled_for"]),
         "next_run_at": due if queue == columns["queue"] else max(due, now),
-        "paused": paused and by is not None,
+        "paused": paused,
         "held": False,
     }
-    if by is None:
-        changed["paused_reason"] = None
     yield Query(sa.update(t.job).where(t.job.c.id == job_id).values(changed))
     # An earlier edit may have skipped a tick that is to come after all. Its row would take the place of the run's.
     early = (_r.job_id == job_id, _r.state == "skipped", _r.scheduled_for >= changed["scheduled_for"])
@@ -165,17 +169,20 @@ def wake(job_id: str, *, at_once: bool) -> Steps[None]:  # noqa: ARG001 - other 
 
 def lock_pause(store: Base, name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
     table, key = (t.queue, t.queue.c.queue) if queue else (t.job, t.job.c.id)
-    columns = (table.c[each] for each in ("paused", "paused_by", "paused_at", "paused_reason"))
-    rows = yield Query(sa.select(*columns).where(key == name).with_for_update())
-    return ((yield from store.clock()), Paused(*rows[0])) if rows else None
+    rows = yield Query(sa.select(table.c.paused).where(key == name).with_for_update())
+    if not rows:
+        return None
+    ((paused,),) = rows
+    pause = (yield from pauses.lock_stored(*flagged_by(name, queue=queue))) if paused else StoredPause()
+    return (yield from store.clock()), Paused(paused, pause.by, pause.at, pause.reason)
 
 
 def write_pause(store: Base, name: str, state: Paused, *, queue: bool) -> Steps[None]:
-    table, key = (t.queue, t.queue.c.queue) if queue else (t.job, t.job.c.id)
-    whose = {"paused_by": state.by, "paused_at": state.at, "paused_reason": state.reason}
-    if not queue:
-        whose["members_paused"] = None
-    yield Query(sa.update(table).where(key == name).values(paused=state.paused, **whose))
-    if not (queue or state.paused):
+    if queue:
+        yield Query(sa.update(t.queue).where(t.queue.c.queue == name).values(paused=state.paused))
+        return
+    yield Query(sa.update(t.job).where(_j.id == name).values(paused=state.paused, members_paused=None))
+    yield from pauses.write_pauses(store, "job", {name: StoredPause(*state[1:]) if state.paused else None})
+    if not state.paused:
         late, now = t.job.c.next_run_at, (yield from store.now())
-        yield Query(sa.update(t.job).where(key == name, late < now).values(next_run_at=now))
+        yield Query(sa.update(t.job).where(_j.id == name, late < now).values(next_run_at=now))

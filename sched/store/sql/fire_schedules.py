@@ -15,11 +15,13 @@ from rota.sched.model.limits import gates, only_alone
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.run import Run, claimed, expiry, never_ran
 from rota.sched.store.common.needs.graph import cancel_children
+from rota.sched.store.pauses import StoredPause
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.admission import FREE_SCHEDULES, GOING, admit
 from rota.sched.store.sql.changes import cancel_runs, end_jobs
 from rota.sched.store.sql.claim import DUE
 from rota.sched.store.sql.limits import limits_of
+from rota.sched.store.sql.pauses import write_pauses
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Fired
 lazy from rota.sched.store.sql.base import Base
@@ -114,7 +116,8 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
     yield Query(sa.update(t.job).where(j.id.in_(ticks.held)).values(held=True))
     yield from end_jobs(ticks.over, now)
     for job_id, reason in ticks.broken:
-        yield Query(sa.update(t.job).where(j.id == job_id).values(paused=True, held=False, paused_reason=reason))
+        yield Query(sa.update(t.job).where(j.id == job_id).values(paused=True, held=False))
+        yield from write_pauses(store, "job", {job_id: StoredPause(reason=reason)})
     return (runs if member is None else (yield from store.dispatch(runs, member, now))), cancelled
 
 

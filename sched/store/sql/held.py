@@ -9,13 +9,15 @@ from rota.sched.model.job import INHERITED
 from rota.sched.model.limits.gates import gates
 from rota.sched.model.limits.held import NO_QUEUE, HeldRun, with_queue
 from rota.sched.model.run import Run, expiry
+from rota.sched.store.pauses import StoredPause, run_target
+from rota.sched.store.sql import pauses
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.by_primary_key import KEYS, in_portions
 from rota.sched.store.transaction import Query, Steps
 
 _j, _r = t.job.c, t.run.c
-_PAUSED = sa.select(_j.id, _j.paused_at).where(_j.id.in_(KEYS), _j.paused_by.is_not(None))
+_PAUSED = sa.select(_j.id, pauses.paused_at("job", _j.id)).where(_j.id.in_(KEYS), _j.paused)
 
 
 def lock_pending(store: Base, job_id: str) -> Steps[list[str]]:
@@ -44,19 +46,18 @@ def write_held(store: Base, job_id: str, runs: Sequence[HeldRun]) -> Steps[None]
         return
     changes, now = {RunKey(job_id, run.tick): run for run in runs}, (yield from store.now())
     changed = []
-    for key, old in (yield from store.runs_of(changes)).items():
-        _, limits, by, at, reason, again = changes[key]
-        run = old._replace(paused_by=by, paused_at=at, paused_reason=reason)
+    for key, run in (yield from store.runs_of(changes)).items():
+        _, limits, again = changes[key]
         changed.append(run.withdrawn(max(now, run.due_at))._replace(limits=limits) if again else run.held(limits))
     yield from store.write(changed)
 
 
 def note_pause(store: Base, job_id: str, who: tuple[str, str, str | None] | None) -> Steps[bool]:
-    by, at, reason = who or (None, None, None)
-    runs = yield from store.lock_runs(_r.ended_at.is_(None), job=job_id)
-    runs = [run for run in runs if (run.paused_by is None) != (who is None)]
-    yield from store.write(run._replace(paused_by=by, paused_at=at, paused_reason=reason) for run in runs)
-    return bool(runs)
+    keys = [run.key for run in (yield from store.lock_runs(_r.ended_at.is_(None), job=job_id))]
+    paused = yield from pauses.of_runs(keys)
+    changed = {run_target(*key): who and StoredPause(*who) for key in keys if (key in paused) == (who is None)}
+    yield from pauses.write_pauses(store, "run", changed)
+    return bool(changed)
 
 
 def inherit(store: Base, job_id: str, ticks: Sequence[str]) -> Steps[None]:
@@ -76,8 +77,9 @@ def hold_paused(runs: Sequence[Run]) -> Steps[dict[RunKey, Run]]:
     starts the run.
     """
     since = dict((yield from in_portions(_PAUSED, {run.job_id for run in runs})))
+    own = yield from pauses.of_runs(run.key for run in runs)
     stopped = [
-        run for run in runs if run.paused_by or ((at := since.get(run.job_id)) and (run.asked_at < at or run.backfill))
+        run for run in runs if run.key in own or ((at := since.get(run.job_id)) and (run.asked_at < at or run.backfill))
     ]
     if not stopped:
         return {}
@@ -87,6 +89,6 @@ def hold_paused(runs: Sequence[Run]) -> Steps[dict[RunKey, Run]]:
     # overlapping runs of its job, until a scheduler computes the column again.
     for run in stopped:
         limits = json.loads(str(run.limits or gates((), run, alone=True)))
-        held[run.key] = run.held(with_queue(limits, NO_QUEUE if run.paused_by or run.job_id in locked else run.queue))
+        held[run.key] = run.held(with_queue(limits, NO_QUEUE if run.key in own or run.job_id in locked else run.queue))
     yield from Base.replace_rows([*held.values()])
     return held

@@ -15,6 +15,7 @@ from rota.sched.store.sql.clock_changes import follow_clock
 from rota.sched.store.sql.events import drop_excess
 from rota.sched.store.sql.find_job import keeping_keys
 from rota.sched.store.sql.overdue import check_expected
+from rota.sched.store.sql.pauses import forget_ended
 from rota.sched.store.sql.receipts import tick_of
 from rota.sched.store.sql.tables import LIVE_OR_DEAD
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -86,6 +87,7 @@ def _forget(store: Base, before: str) -> Steps[int]:
         yield from store.forget(gone)
     yield from _forget_keys(now)
     yield from _forget_checkpoints()
+    yield from forget_ended()
     yield Query(sa.delete(t.latest_start).where(t.latest_start.c.matters < datetime.fromisoformat(now).timestamp()))
     # A replacement finds the clean-ups that it waits for through these rows.
     yield from _forget_with_jobs(t.replaced_job, ~_is_there(t.replaced_job.c.replacement))

@@ -14,6 +14,8 @@ from rota.sched.model.planning import takes_turns
 from rota.sched.model.run import Run
 from rota.sched.model.states import is_admitted, states_that
 from rota.sched.store.common.limits.renew_gates import Progress
+from rota.sched.store.pauses import StoredPause, joined_state, split_state
+from rota.sched.store.sql import pauses
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, in_portions
 from rota.sched.store.transaction import Query, Steps
@@ -22,7 +24,8 @@ lazy from rota.sched.model.limits.admission import HeldGroup
 lazy from rota.sched.store.sql.base import Base
 
 _j, _r = t.job.c, t.run.c
-_LIMITS = sa.select(t.limit.c.name, t.limit.c.rules)
+_LIMITS = sa.select(t.limit.c.name, t.limit.c.definition, t.pause.c.kind, *pauses.FIELDS)
+_LIMITS = _LIMITS.outerjoin(t.pause, (t.pause.c.kind == "limit") & (t.pause.c.target == t.limit.c.name))
 _NAMED = _LIMITS.where(t.limit.c.name.in_(KEYS))
 _OPTIONS = sa.select(t.handler.c.name, t.handler.c.options, t.handler.c.declarations)
 _OPTIONS = _OPTIONS.where(t.handler.c.name.in_(KEYS))
@@ -52,12 +55,20 @@ def lock_turns(store: Base) -> Steps[datetime]:
 
 
 def known_limits() -> Steps[dict[str, StoredLimit]]:
-    return {name: StoredLimit(name, **json.loads(rules)) for name, rules in (yield Query(_LIMITS))}
+    return _by_name((yield Query(_LIMITS)))
 
 
 def named_limits(names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
-    rows = yield from in_portions(_NAMED, names)
-    return {name: StoredLimit(name, **json.loads(rules)) for name, rules in rows}
+    return _by_name((yield from in_portions(_NAMED, names)))
+
+
+def _by_name(rows: Sequence[Any]) -> dict[str, StoredLimit]:
+    found = {}
+    for name, definition, paused, *pause in rows:
+        fields = json.loads(definition)
+        fields["state"] = joined_state(fields.get("state", {}), StoredPause(*pause) if paused else None)
+        found[name] = StoredLimit(name, **fields)
+    return found
 
 
 def limits_of(store: Base, runs: Iterable[Any]) -> Steps[Callable[[Any], list[StoredLimit]]]:
@@ -72,14 +83,17 @@ def limits_of(store: Base, runs: Iterable[Any]) -> Steps[Callable[[Any], list[St
     return lambda run: [known[name] for name in names[run.queue, run.handler, run.tenant] if name in known]
 
 
-def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:
-    rows = []
+def write_limits(store: Base, limits: Mapping[str, StoredLimit]) -> Steps[None]:
+    rows, old = [], (yield from pauses.read_pauses("limit", limits))
     for name, limit in limits.items():
+        state, pause = split_state(limit.state)
+        if pause != old.get(name):
+            yield from pauses.write_pauses(store, "limit", {name: pause})
         yield Query(sa.delete(t.limit).where(t.limit.c.name == name))
         if not limit.useless:
-            rules = asdict(limit)
+            rules = asdict(limit) | {"state": state}
             del rules["name"], rules["starts"]
-            rows.append({"name": name, "rules": json.dumps(rules)})
+            rows.append({"name": name, "definition": json.dumps(rules)})
     if rows:
         yield Query(sa.insert(t.limit), rows)
 

@@ -13,6 +13,7 @@ from rota.sched.model.run import Run, expiry
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, insert_missing, locking
 from rota.sched.store.sql.drivers import MYSQL
+from rota.sched.store.sql.pauses import paused_at
 from rota.sched.store.transaction import Query, Steps
 lazy from rota.sched.store.sql.base import Base
 
@@ -72,9 +73,13 @@ def _heads() -> sa.Executable:
         else_=sa.func.coalesce(_j.created_at, _r.begun_at, _r.due_at),
     )
     stored = _r.ready_at.is_not(None) | (_r.state == "held")
-    own = sa.func.coalesce(sa.case((_j.paused, _j.paused_at)), _r.paused_at)
+    own = sa.func.coalesce(
+        sa.case((_j.paused, paused_at("job", _j.id))),
+        sa.case((_r.ended_at.is_(None), paused_at("run", _r.job_id + "@" + _r.scheduled_for))),
+    )
     queue = sa.case((own.is_(None), sa.func.coalesce(_j.queue, sa.case((stored, _r.queue)))))
-    paused = sa.func.coalesce(own, sa.select(q.paused_at).where(q.queue == queue, q.paused).scalar_subquery())
+    of_queue = sa.select(paused_at("limit", "queue:" + q.queue)).where(q.queue == queue, q.paused)
+    paused = sa.func.coalesce(own, of_queue.scalar_subquery())
     rows = keys.join(t.order_place, _p.job_id == first).outerjoin(t.job, _j.id == _p.job_id)
     followed = line.where(other.position > _p.position).exists()
     facts = sa.select(_p.order_key, _p.job_id, _p.position, followed, state, due, since, paused, queue)

@@ -1,7 +1,7 @@
 """Lists, the status and the checks of the SQL store."""
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from operator import itemgetter
 from typing import Any
@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from rota.sched.base import storable
 from rota.sched.base.durations import rfc3339, seconds_between, shifted
 from rota.sched.base.errors import NotFound
-from rota.sched.base.ids import PARTITIONS
+from rota.sched.base.ids import PARTITIONS, RunKey
 from rota.sched.base.version import __version__
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.expect import Expected
@@ -23,6 +23,8 @@ from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.limits.find_turns import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines
 from rota.sched.store.common.overdue import LISTED
+from rota.sched.store.pauses import StoredPause
+from rota.sched.store.sql import pauses
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import portions
 from rota.sched.store.sql.drivers import MYSQL
@@ -105,10 +107,6 @@ def _table(kind: RowKind, which: Filter) -> Any:
 
 def _paused_runs() -> sa.Select[Any]:
     """A job's row for each job that has left its table, and whose run is paused."""
-
-    def held_up(c: Any) -> Any:
-        return c.ended_at.is_(None) & c.paused_by.is_not(None)
-
     r, later = t.run.c, t.run.alias().c
     own = dict(r.items()) | {
         "id": r.job_id,
@@ -118,13 +116,15 @@ def _paused_runs() -> sa.Select[Any]:
             r.scheduled_for,
         ),
         "created_at": r.scheduled_for,
-        "paused": r.paused_by.is_not(None),
+        "paused": sa.true(),
         "held": sa.false(),
         "version": sa.literal(1),
     }
-    twin = sa.exists().where(later.job_id == r.job_id, later.scheduled_for > r.scheduled_for, held_up(later))
+    held_up = later.ended_at.is_(None) & pauses.paused_at("run", later.job_id + "@" + later.scheduled_for).is_not(None)
+    twin = sa.exists().where(later.job_id == r.job_id, later.scheduled_for > r.scheduled_for, held_up)
     columns = (own.get(each.name, sa.null()).label(each.name) for each in t.job.c)
-    return sa.select(*columns).where(held_up(r), ~twin, ~sa.exists().where(t.job.c.id == r.job_id))
+    paused = sa.select(*columns).select_from(t.pause.join(t.run, pauses.OF_RUN))
+    return paused.where(r.ended_at.is_(None), ~twin, ~sa.exists().where(t.job.c.id == r.job_id))
 
 
 def _time(kind: RowKind, c: Any) -> Any:
@@ -176,7 +176,27 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     after = " ".join(getattr(rows[-1], key.name) for key in keys) if len(rows) == which.page else None
     rows = (yield from passing(rows, which, job=jobs, now=now))[: which.limit]
     late = {row.id: each._asdict() for row, each in (yield from _overdue())} if jobs else {}
-    return Page([_shown(kind, row, now, queue_paused=row.queue in paused, overdue=late) for row in rows], after)
+    own = yield from _pauses_of(kind, rows)
+    facts = [
+        {"queue_paused": row.queue in paused, **_pause_fields(pause)} for row, pause in zip(rows, own, strict=True)
+    ]
+    return Page([_shown(kind, row, now, more, overdue=late) for row, more in zip(rows, facts, strict=True)], after)
+
+
+def _pauses_of(kind: RowKind, rows: Sequence[Any]) -> Steps[list[StoredPause | None]]:
+    """The pause of each listed row. The row of a job can also stand for a run (`_paused_runs`)."""
+    if kind in {"job", "schedule"}:
+        keys = [RunKey(row.id, row.scheduled_for) if row.paused else None for row in rows]
+        of_jobs = yield from pauses.read_pauses("job", (key.job_id for key in keys if key))
+    else:
+        keys, of_jobs = [RunKey(row.job_id, row.scheduled_for) if kind == "run" else None for row in rows], {}
+    of_runs = yield from pauses.of_runs(filter(None, keys))
+    return [of_runs.get(key) or of_jobs.get(key.job_id) if key else None for key in keys]
+
+
+def _pause_fields(pause: StoredPause | None) -> Row:
+    by, at, reason, _ = pause or StoredPause()
+    return {"paused_by": by, "paused_reason": reason, "paused_at": at}
 
 
 def _overdue() -> Steps[list[tuple[Any, Expected]]]:
@@ -268,6 +288,9 @@ def status(store: Base) -> Steps[StatusView]:
     name, *others = t.queue.c
     rows = yield Query(sa.select(name.label("name"), *others).order_by(name))
     queues = [{**row._asdict(), "dead": dead.get(row.name, (0, None))[0]} for row in rows]
+    stored = yield from pauses.read_pauses("limit", (f"queue:{row.name}" for row in rows if row.paused))
+    for queue in queues:
+        queue |= _pause_fields(stored.get(f"queue:{queue['name']}"))
     yield from _add_backlogs(queues, {queue: due for queue, (_, _, due, _) in jobs.items()}, now)
     last = (yield from store.rows("dead", Filter(limit=1))) if dead else []
     days = yield from _days(store)
@@ -379,14 +402,14 @@ def _late_result(c: Any) -> sa.Label[Any]:
 
 
 def _shown(
-    kind: RowKind, row: Any, now: str = "", *, queue_paused: bool = False, overdue: Mapping[str, Row] | None = None
+    kind: RowKind, row: Any, now: str = "", facts: Row | None = None, *, overdue: Mapping[str, Row] | None = None
 ) -> Row:
-    """A row with the columns of its kind, ready for JSON. `overdue` has the overdue jobs by id."""
+    """A row with the columns of its kind, ready for JSON. `facts` has its columns from other tables, and `overdue` has the overdue jobs by id."""
     stored: Row = row._asdict() | {"policy": from_columns(row)}
     if stored.get("state") == "retrying" and stored["retry_at"] == stored["claimed_at"]:
         stored["state"] = SLEEPING
     more: Row = {
-        "queue_paused": queue_paused,
+        **(facts or {}),
         "overdue": (overdue or {}).get(stored.get("id", "")),
         "redrives": len(json.loads(stored.get("lineage") or "[]")),
         "woken": stored.get("state") == SLEEPING and stored["retry_at"] <= now,

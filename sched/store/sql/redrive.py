@@ -19,6 +19,8 @@ from rota.sched.model.on_dead import jobs_for
 from rota.sched.model.run import Run, expiry
 from rota.sched.model.states import SLEEPING
 from rota.sched.store.common import redrive as dead
+from rota.sched.store.pauses import run_target
+from rota.sched.store.sql import pauses
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import all_rights
 from rota.sched.store.sql.by_primary_key import KEYS, in_portions
@@ -57,6 +59,8 @@ def redrive(store: Base, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
             again.append(run.redriven(how.by, how.args_after(run.args), now, shifted(start, n * spacing), steps))
         yield from check_packet(store.dialect, (run.args for run in again))
         yield from store.write(again)
+        paused = yield from pauses.of_runs(run.key for run in again)
+        yield from pauses.delete_pauses("run", (run_target(*key) for key in paused))
         return {run.key: datetime.fromisoformat(run.due_at) for run in again}
 
     return (yield from dead.redrive(store, which, how, write))

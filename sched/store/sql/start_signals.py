@@ -97,7 +97,9 @@ def lock_unbegun(store: Base, job_id: str) -> Steps[Unbegun | None]:
 def unbegun(runs: Iterable[Run]) -> Unbegun | None:
     for run in (run for run in runs if run.live and not (run.begun_at or run.lineage or run.order_key)):
         policy = json.loads(run.policy or "{}")
-        return Unbegun(run.scheduled_for, run.due_at, policy, run.handler, run.queue, run.tenant, bool(run.paused_by))
+        return Unbegun(
+            run.scheduled_for, run.due_at, policy, run.handler, run.queue, run.tenant, run.waits_for == "pause"
+        )
     return None
 
 

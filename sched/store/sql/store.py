@@ -417,7 +417,7 @@ class SqlStore(Base):
     lock_turns = method(lambda: limits.lock_turns)
     known_limits = static(lambda: limits.known_limits)
     named_limits = static(lambda: limits.named_limits)
-    write_limits = static(lambda: limits.write_limits)
+    write_limits = method(lambda: limits.write_limits)
     withdraw = method(lambda: limits.withdraw)
     renewal = static(lambda: limits.renewal)
     note_renewal = static(lambda: limits.note_renewal)

@@ -47,10 +47,11 @@ _TYPES = {
     "limits": sa.String(GATES_LIMIT),
     **dict.fromkeys(("handler", "username", "reported_handler"), sa.String(255)),
     **dict.fromkeys(
-        ("args", "policy", "schedule", "errors", "lineage", "result", "checkpoint", "stats", "changes", "rules"), _JSON
+        ("args", "policy", "schedule", "errors", "lineage", "result", "checkpoint", "stats", "changes"), _JSON
     ),
     **dict.fromkeys(
-        ("options", "args_schema", "declarations", "trends", "memories", "value", "body", "signals"), _JSON
+        ("options", "args_schema", "declarations", "definition", "trends", "memories", "value", "body", "signals"),
+        _JSON,
     ),
     **dict.fromkeys(("dispatch", "scheduler", "fence", "owner", "watermark", "last"), sa.BigInteger()),
     **dict.fromkeys(("number", "position", "turn", "after_turn"), sa.BigInteger()),
@@ -67,7 +68,7 @@ _TYPES = {
     **dict.fromkeys(("scope", "lease", "exchange"), sa.String(36)),
     **dict.fromkeys(("members_paused", "leaf", "release_on_dead", "died", "follows", "founder"), sa.Boolean()),
     "timed_out": sa.Boolean(),
-    **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since", "after_tick"), sa.String(27)),
+    **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since", "after_tick", "paused_until"), sa.String(27)),
 }
 
 
@@ -139,7 +140,7 @@ job = _table(
     "id",
     _JOB_REQUIRED,
     f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left zone_data ahead"
-    " paused_by paused_reason paused_at members_paused changes needs missed runs",
+    " members_paused changes needs missed runs",
     sa.Index("rota_job_due", "queue", "is_schedule", "paused", "held", "next_run_at"),
     sa.UniqueConstraint("name", name="rota_job_name"),
     sa.CheckConstraint(f"needs is null or next_run_at = '{waits.NEEDS}'", "rota_job_waits_for_others"),
@@ -252,7 +253,17 @@ order_place = _table(
 order_note = _numbered("order_note", "order_key")
 """`sched/store/postgres/schema.sql` explains `order_line`, `order_place` and `order_note`."""
 
-queue = _table("queue", "queue", "paused cap", "paused_by paused_reason paused_at")
+queue = _table("queue", "queue", "paused cap")
+pause = _table(
+    "pause",
+    "",
+    "",
+    "",
+    sa.Column("kind", sa.String(20), primary_key=True),
+    sa.Column("target", sa.String(110), primary_key=True),
+    *map(_column, ("paused_by", "paused_at", "paused_reason", "paused_until")),
+)
+"""All pauses (`sched/store/pauses.py`)."""
 handler = _table("handler", "name app", "queue args_schema options seen_at", "declarations")
 served = _table("served", "queue app", "seen_at")
 event = _table("event", "number", "type at queue", "job_id scheduled_for name handler tenant attempts reason")
@@ -267,8 +278,8 @@ recipient = _table(
 )
 job_end = _numbered("job_end", "job_id")
 """`sched/store/postgres/schema.sql` explains `recipient` and `job_end`."""
-limit = _table("limit", "name", "rules")
-"""Limits. `rules` has the fields of a `StoredLimit`."""
+limit = _table("limit", "name", "definition")
+"""Limits. `definition` has the fields of a `StoredLimit`, without its pause."""
 access = _table("access", "id", "username action", "handler queue tenant")
 member = _numbered(
     "member",

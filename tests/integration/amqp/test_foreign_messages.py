@@ -15,7 +15,8 @@ from tests.integration import odd_rows
 from tests.integration.conftest import fleet_on
 
 FOUND = """
-select id::text, case when paused and paused_reason <> '' then 'paused' else 'ignored' end from rota.job
+select id::text, case when paused and paused_reason <> '' then 'paused' else 'ignored' end
+from rota.job left join rota.pause on target = id::text
 union all select job_id::text, case when unknown_since is not null then 'unknown' else state end from rota.run
 union all select job_id::text, 'dead' from rota.dead where reason <> ''
 union all select job_id::text, outcome from rota.history

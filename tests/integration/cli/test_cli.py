@@ -689,7 +689,7 @@ def test_one_key_of_a_limit_can_be_paused_on_the_command_line(rota):
     assert "1 key paused" in rota("limits", "pause", "queue:mail", "--key", "acme", "--reason", "unpaid").output
     assert re.search(r"acme .*paused until it is resumed by \S+: unpaid", rota("limits", "list").output, re.DOTALL)
     (row,) = map(json.loads, rota("limits", "list", "--json").output.splitlines())
-    assert (row["paused_until"], [each["key"] for each in row["paused_keys"]]) == (None, ["acme"])
+    assert (row["paused"], [each["key"] for each in row["paused_keys"]]) == (False, ["acme"])
     assert "paused limit keys (1): acme" in rota("status").output
     assert "open" in rota("limits", "resume", "queue:mail", "--key", "acme").output
     assert "has no keys" in rota("limits", "pause", "tenant:acme", "--key", "acme").stderr

@@ -202,7 +202,7 @@ NO_DAYS = """do $$ declare day regclass; begin
 CLASH = """insert into rota.handler (name, app, queue, args_schema, seen_at) values ('echo', 'other', 'demo', '{}', now());
 insert into rota.served (queue, app, seen_at) values ('demo', 'other', now())"""
 SEEDED = {
-    "paused": ("update rota.queue set paused = true, paused_by = 'ann'", "update rota.queue set paused = false"),
+    "paused": ("update rota.queue set paused = true", "update rota.queue set paused = false"),
     "paused jobs": ("update rota.job set paused = true", "update rota.job set paused = false"),
     "members": (
         "update rota.member set version = '99.0.1' where kind = 'worker'",

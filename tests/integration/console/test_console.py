@@ -193,7 +193,7 @@ def test_people_can_do_what_the_command_line_can(fleet, old_runs, console, brows
     do("/queues", "Pause", "breaker")
     browser.sees("paused until")
     do("/queues", "Resume", "breaker")
-    assert fleet.status()["limits"][0]["paused_until"] is None
+    assert fleet.status()["limits"][0]["paused"] is False
     assert browser.complaints() == []
 
 
@@ -288,7 +288,7 @@ def test_readers_strangers_and_other_sites_change_nothing(fleet, browser):
         assert not fleet.value("select paused from rota.job")
         assert console.send("/do", form, **login("operator's"), Sec_Fetch_Site="same-origin")[0] == 303
         assert last_redirect() == "/?done=t"
-        assert fleet.value("select paused_by like 'ann@%%' from rota.job")
+        assert fleet.value("select paused_by like 'ann@%%' from rota.pause where kind = 'job'")
         assert console.send("/do", {**form, "back": "//evil.example", "token": "u"}, **login("operator's"))[0] == 303
         assert last_redirect() == "/?done=u"
         assert console.send("/do", {**form, "back": "//[", "token": "v"}, **login("operator's"))[0] == 303

@@ -65,7 +65,7 @@ def test_a_resume_succeeds_although_the_role_cannot_read_what_its_warning_needs(
         finally:
             db.execute(f"grant select on rota.{table} to {trust.role('worker')}")
         assert not any(queue["paused"] for queue in client.status().queues)
-        assert not any(limit["paused_until"] for limit in client.run(client.store.limits()))
+        assert not any(limit["paused"] for limit in client.run(client.store.limits()))
 
 
 def test_a_reader_can_explain_a_dead_run(store_url):

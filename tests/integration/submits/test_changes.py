@@ -9,8 +9,8 @@ from rota import Client, after, every
 
 RUNNING = "select count(*) from rota.run where state = 'running'"
 PAUSE_KNOWN = """
-select j.scheduled_for < clock_timestamp() - interval '5 s' from rota.job j, rota.queue q, rota.member m
-where j.name = 'often' and q.name = 'demo' and m.kind = 'scheduler' and m.beat_at > q.paused_at + interval '6 s'
+select j.scheduled_for < clock_timestamp() - interval '5 s' from rota.job j, rota.pause q, rota.member m
+where j.name = 'often' and q.target = 'queue:demo' and m.kind = 'scheduler' and m.beat_at > q.paused_at + interval '6 s'
 """
 """True once the scheduler has sent a heartbeat well after the pause, and has left a due tick alone."""
 
@@ -75,5 +75,5 @@ def test_paused_jobs_and_queues_do_not_run_until_they_are_resumed(fleet):
 
 
 def paused_since(fleet):
-    (at,) = fleet.db.execute("select paused_at from rota.queue where name = 'demo'").fetchone()
+    (at,) = fleet.db.execute("select paused_at from rota.pause where target = 'queue:demo'").fetchone()
     return (datetime.now(UTC) - at).total_seconds()

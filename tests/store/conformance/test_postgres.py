@@ -22,7 +22,9 @@ def test_a_broken_schedule_is_paused_and_blocks_no_other_job(house):
     house.submit(bad, good)
     house.sql('update rota.job set next_run_at = now(), schedule = \'{"cron": "nonsense"}\' where id = %s', bad.id)
     assert [d.job_id for d in house.claim(scheduler)] == [good.id]
-    ((paused, reason),) = house.sql("select paused, paused_reason from rota.job")
+    ((paused, reason),) = house.sql(
+        "select paused, paused_reason from rota.job left join rota.pause on target = id::text"
+    )
     assert paused
     assert "nonsense" in reason
 

@@ -142,7 +142,7 @@ def test_a_removed_zone_pauses_only_its_own_schedules(year, withdrawn):
     year.clock.sql("""update rota.job set schedule = '{"cron": "0 9 * * *", "tz": "Mars/Base"}' where id = %s""", gone)
     withdrawn()
     assert recompute(house) == 1
-    paused = "select paused, paused_reason from rota.job where id = %s"
+    paused = "select paused, paused_reason from rota.job left join rota.pause on target = id::text where id = %s"
     assert year.clock.sql(paused, good) == [(False, None)]
     ((was_paused, reason),) = year.clock.sql(paused, gone)
     assert was_paused

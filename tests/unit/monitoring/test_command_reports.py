@@ -37,7 +37,7 @@ def test_a_trigger_says_that_it_waits_for_a_paused_queue(box):
 def test_a_pause_of_no_length_does_not_resume_a_limit():
     rota("limits", "pause", "queue:shop")
     assert rota("limits", "pause", "queue:shop", "--for", "0s").exit_code == 2
-    assert json.loads(rota("limits", "list", "--json").output)["paused_until"]
+    assert json.loads(rota("limits", "list", "--json").output)["paused"]
 
 
 def test_the_load_leaves_out_paused_queues(box):

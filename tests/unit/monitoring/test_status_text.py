@@ -89,7 +89,7 @@ def test_each_queue_shows_its_number_of_dead_runs_and_whether_there_are_more():
 def test_the_status_is_drawn_at_every_width(height):
     member = {"id": 1, "kind": "worker", "host": "web-1", "pid": 7, "partitions": 0, "running": 0, "state": "live"}
     queue = {"name": "mail", "backlog": 1, "consumers": 2, "cap": 9, "capped": False, "paused": False, "dead": 0}
-    limit = {"name": "bank", "active": 1, "held": 2, "since": TICK, "paused_until": None, "paused_keys": []}
+    limit = {"name": "bank", "active": 1, "held": 2, "since": TICK, "paused": False, "paused_keys": []}
     members = [{**member, "ended": {}, "beat_s": 1.0}]
     view = a_view(members=members, queues=[queue], limits=[limit], last_death=a_death(), degraded=["no_scheduler"])
     for width in range(1, 100):

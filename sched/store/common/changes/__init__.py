@@ -60,7 +60,7 @@ def _has_key(store: Store, text: str) -> Steps[bool]:
 def end_future(store: Store, job_id: str, row: StoredJob, why: str) -> Steps[Cancelled]:
     """Ends a locked schedule, and leaves its live runs alone. Raises Refused for a one-off job.
 
-    The row of the job records its pause. So if that pause applies to any run, the runs take it over, until a user resumes them.
+    The job's pause ends with its row. So if that pause applies to any run, the runs take it over, until a user resumes them.
     """
     if row.schedule is None:
         raise Refused(f"job {job_id} runs once, and future_only ends a schedule: cancel this job without it")

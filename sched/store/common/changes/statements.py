@@ -29,12 +29,12 @@ class StoredJob(NamedTuple):
     scheduled_for: datetime
     next_run_at: datetime
     paused: bool
-    paused_by: str | None
     runs_left: int | None
     missed: int | None
-    paused_reason: str | None = None
     ahead: list[datetime] | None = None
     runs: int | None = None
+    paused_by: str | None = None
+    paused_reason: str | None = None
 
     @property
     def runs_so_far(self) -> int:

@@ -22,9 +22,9 @@ from datetime import datetime
 from typing import NamedTuple
 
 from rota.sched.base.chance import CHANCE, Chance
+from rota.sched.base.durations import rfc3339
 from rota.sched.model.limits import JOB, StoredLimit
 from rota.sched.model.limits.admission import AGAIN, LineName, Turns, Window, plan
-from rota.sched.model.limits.circuit import NEVER
 from rota.sched.model.limits.gauge import measure
 from rota.sched.model.limits.groups import TENANT, HeldGroup, Slot, gates_in, place_of, queue_in, shared_in
 from rota.sched.store.common.limits.admission import groups_with_costs, limits_of, may_start, slots_with_costs
@@ -170,7 +170,7 @@ def look(  # noqa: PLR0913 - each is an input of the decision
     slots = yield from slots_with_costs(store, limits, slots)
     sections = [section for section in sections if queue_in(section.known[0]) not in marks.queues.yielding]
     heads = [section.known[0] for section in sections]
-    gauges = measure(limits, slots, [HeldGroup(head, 1, NEVER) for head in heads], now)
+    gauges = measure(limits, slots, [HeldGroup(head, 1, rfc3339(now)) for head in heads], now)
     lines: defaultdict[LineName, list[_Section]] = defaultdict(list)
     full = []  # the first group of each section without room, from which `plan` computes the time to wait
     for section, head in zip(sections, heads, strict=True):

@@ -7,9 +7,9 @@ job is due, a scheduler replaces its row in `job` by a run.
 |---|---|---|
 | is a one-off job that has never begun | it becomes a job again, which changes like any other | the same |
 | belongs to a schedule | it is paused with the schedule | it gets the new definition, unless it has begun before |
-| is any other run, such as a retry | it records the pause itself | refused |
+| is any other run, such as a retry | it gets a pause of its own | refused |
 
-If a job no longer has a row in `job`, the store also records the pause on its other live runs. A pause holds a run that
+If a job no longer has a row in `job`, the store also stores a pause for each of its other live runs. A pause holds a run that
 waits for its first attempt at once, which invalidates its message. Any other run becomes held when its next attempt would start.
 
 Each function locks the runs first. So a scheduler either has started a run before the change, or sees the change.
@@ -78,7 +78,7 @@ def pause_runs(store: Store, job_id: str, change: Pause | Resume) -> Steps[Pause
     earlier = [(run["paused_by"], run["paused_at"], run["paused_reason"]) for run in runs if run.get("paused_by")]
     who = earlier[0] if earlier else (change.by, rfc3339((yield from store.clock())), change.reason or None)
     noted = yield from store.note_pause(job_id, who)
-    yield from store.write_held(job_id, [held.paused(run, *who) for run in going])
+    yield from store.write_held(job_id, [held.paused(run) for run in going])
     changed = bool(going) or (noted and not earlier)
     continues = any(run["state"] == "running" for run in runs)
     if changed or earlier or any(map(held.is_paused, runs)):

@@ -50,7 +50,7 @@ def change_circuit(store: Store, change: PauseLimit | ReportOutcomes) -> Steps[N
         yield from store.write_limits(rows)
     else:  # a new limit of a queue
         yield from store_limits(store, {}, rows)
-    if circuit.paused and circuit.state["until"] != old.state.get("until"):
+    if circuit.paused and circuit.state["until"] != old.state.get("until", ""):
         if key is None:
             yield from store.withdraw(name)
         elif published := [slot.limits for slot in slots if not slot.running]:
@@ -84,23 +84,21 @@ def _key_rows(store: Store, name: str) -> Steps[list[StoredLimit]]:
 def pause_limit(store: Store, change: PauseLimit) -> Steps[PauseResult]:
     """Pauses or resumes a whole limit. A resume also deletes the rows of its keys.
 
-    The pause of a queue is the pause of its limit `queue:NAME`. If that pause has no end, the queue's row repeats it. Schedulers then
-    leave the queue's jobs unclaimed, and lists and events read the pause there.
+    The pause of a queue is the pause of its limit `queue:NAME`. If that pause has no end, the queue's flag `paused` is set, too.
+    Schedulers then leave the queue's jobs unclaimed.
     """
     now, name = (yield from store.lock_turns()), change.name
     limit = (yield from store.named_limits([name])).get(name, StoredLimit(name))
     queue = name.removeprefix("queue:")
     found = (yield from store.lock_pause(queue, queue=True)) if queue != name else None
     old = new = found[1] if found else Paused(False)
-    if change.seconds is None and old.paused:
-        change = replace(change, by=str(old.by), reason=old.reason)
-    elif change.seconds is None:
-        new = Paused(True, change.by, rfc3339(now), change.reason or None)
-    elif not change.extend:
-        new = Paused(False)
-    if found and new != old:
-        yield from store.write_pause(queue, new, queue=True)
-    yield from change_limits(store, change)
+    endless = change.seconds is None
+    yield from change_limits(store, replace(change, extend=True) if endless and old.paused else change)
+    if endless != old.paused and (endless or not change.extend):
+        new = Paused(True, change.by, rfc3339(now), change.reason or None) if endless else Paused(False)
+        if found:
+            yield from store.write_pause(queue, new, queue=True)
+            _, new = (yield from store.lock_pause(queue, queue=True)) or (now, new)  # with the stored time
     if change.seconds == 0:
         yield from store.write_limits({row.name: StoredLimit(row.name) for row in (yield from _key_rows(store, name))})
     ended = change.seconds == 0 and circuit_of(limit, None, dict(limit.state), now).paused

@@ -55,7 +55,7 @@ def _reach(limit: StoredLimit | None) -> object:
 
 def _rules(limit: StoredLimit) -> object:
     """The parts of a limit that determine whether a run may start."""
-    return {**limit.code, "except": None}, limit.own, limit.state.get("until")
+    return {**limit.code, "except": None}, limit.own, limit.state.get("until", "")
 
 
 def request_pass(store: Store) -> Steps[None]:

@@ -3,7 +3,9 @@ create or replace function rota.add_queue_event() returns trigger language plpgs
 begin
   insert into rota.event (type, queue, reason)
   values (tg_argv[0], new.name,
-    case when new.paused then left(concat_ws(': ', 'paused by ' || new.paused_by, new.paused_reason), 2000) end);
+    case when new.paused then (
+      select left(concat_ws(': ', 'paused by ' || p.paused_by, p.paused_reason), 2000)
+      from rota.pause p where p.kind = 'limit' and p.target = 'queue:' || new.name) end);
   return null;
 end $$;
 

@@ -20,6 +20,7 @@ from rota.sched.model.states import is_under_way, takes_slot
 from rota.sched.store.common.limits.admission import free_of
 from rota.sched.store.common.limits.find_turns import Bookmarks, look
 from rota.sched.store.lane_store import Admitted
+from rota.sched.store.pauses import split_state
 from rota.sched.store.postgres.fragments import (
     ALONE,
     FREE,
@@ -35,7 +36,7 @@ from rota.sched.store.postgres.fragments import (
     state_that,
     tick,
 )
-from rota.sched.store.postgres.jobs.held import hold_paused
+from rota.sched.store.postgres.jobs.held import IS_NOTED, hold_paused
 from rota.sched.store.postgres.jobs.on_conflict import drop_stopped
 from rota.sched.store.postgres.jobs.overlap import NO_OWN_RUN
 from rota.sched.store.postgres.jobs.rates import NUMBERS
@@ -108,8 +109,10 @@ with x as materialized (
 update rota.run r set ready_at = greatest(clock_timestamp(), r.retry_at), dispatch = 0, limits = null from x where {SAME_RUN}
 """
 
+# An admission never pauses a limit. But it can close a breaker, which deletes the pause that has run out.
 STATES = """
-update rota.limits l set state = x.state from jsonb_each(%(states)s) x(name, state) where l.name = x.name and l.name = any(%(names)s)
+with closed as (delete from rota.pause where kind = 'limit' and target = any(%(unpaused)s::text[]))
+update rota.limits l set gauge_state = x.state from jsonb_each(%(states)s) x(name, state) where l.name = x.name and l.name = any(%(names)s)
 """
 
 AHEAD = f"""
@@ -147,10 +150,10 @@ def _admit(order: str) -> str:
     return f"""
 with {LIVE_MEMBER},
 next as materialized (
-  select r.*, j.paused or exists (select from rota.paused_run p where p.job_id = r.id offset 0) as paused,
+  select r.*, j.paused or {IS_NOTED} as paused,
     coalesce(j.alone, strpos(r.limits, '["{JOB}' || r.id) > 0) as alone
   from me cross join unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
-    select ctid as place, job_id as id, scheduled_for as tick, queue, handler, tenant, args, predecessor, limits from rota.run r
+    select ctid as place, job_id, job_id as id, scheduled_for, queue, handler, tenant, args, predecessor, limits from rota.run r
     where {IS_HELD} and r.limits = g.limits and {FREE}
     order by {order} limit g.n) r
   left join lateral (select j.paused, {ALONE} as alone from rota.job j where j.id = r.id offset 0) j on true
@@ -222,6 +225,8 @@ def admit(  # noqa: PLR0913, PLR0917 - as `LaneStore` declares it
     paused = yield from hold_paused([Dispatch(*run) for _, *run, doubtful in rows if doubtful and run[0]])
     found = [run for run in given if (run.job_id, run.scheduled_for) not in paused]
     if states := turns.states_after(given[run] for run in found):
-        yield Query(STATES, {"states": Jsonb(dict(states)), "names": list(states)})
+        rests = Jsonb({name: split_state(state)[0] for name, state in states.items()})
+        unpaused = [name for name, state in states.items() if "until" not in state]
+        yield Query(STATES, {"states": rests, "names": list(states), "unpaused": unpaused})
     wait = 0.0 if len(found) < len(rows) or len(rows) >= most else turns.wait
     return Admitted(found, wait, any_ready=len(given) < len(rows))

@@ -15,6 +15,7 @@ from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.model.policy import stored_field
 from rota.sched.model.waits import DUE
 from rota.sched.store.common.changes import Paused, StoredJob
+from rota.sched.store.pauses import StoredPause, flagged_by
 from rota.sched.store.postgres.ends import cancelled_to_history, ticks_to_history
 from rota.sched.store.postgres.fragments import (
     ADD_QUEUES,
@@ -32,6 +33,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
     whole_policy,
 )
+from rota.sched.store.postgres.jobs import pauses
 from rota.sched.store.postgres.jobs.access import may, rights_of
 from rota.sched.store.postgres.key_order import job_in_order, job_order
 from rota.sched.store.transaction import Query, Steps
@@ -104,7 +106,7 @@ remembered as ({REMEMBER})
 LOCK = f"""
 select zone_data, handler, queue, tenant, args, schedule, {whole_policy("job", job=True)},
   name, version, coalesce(changes, '[]'), created_at,
-  scheduled_for, next_run_at, paused, paused_by, runs_left, missed, paused_reason, ahead, runs, json_order
+  scheduled_for, next_run_at, paused, runs_left, missed, ahead, runs, json_order
 from rota.job where id = %(id)s and {may("job")} for update
 """
 
@@ -114,13 +116,14 @@ select clock_timestamp(), count(*)::int from rota.run where job_id = %(id)s
 """
 
 # Claims in the job's new queue may already have read past the job's due time. So a job that changes its queue is due
-# now at the earliest.
-REDEFINE = """
-update rota.job set queue = %(queue)s, args = %(args)s::jsonb, schedule = %(schedule)s, policy = %(policy)s, version = %(version)s,
+# now at the earliest. A new definition ends a pause that a scheduler has set.
+REDEFINE = f"""
+with mended as (delete from rota.pause where kind = 'job' and target = %(id)s::uuid::text and paused_by is null)
+update rota.job j set queue = %(queue)s, args = %(args)s::jsonb, schedule = %(schedule)s, policy = %(policy)s, version = %(version)s,
   json_order = %(json_order)s, request = case when name is not null then %(request)s end, scheduled_for = %(scheduled_for)s,
   next_run_at = greatest(%(next_run_at)s, case when queue <> %(queue)s then clock_timestamp() end),
-  zone_data = %(zone_data)s, runs = %(runs)s, runs_left = %(runs_left)s, held = false, paused = paused and paused_by is not null,
-  paused_reason = case when paused_by is not null then paused_reason end
+  zone_data = %(zone_data)s, runs = %(runs)s, runs_left = %(runs_left)s, held = false,
+  paused = {pauses.of_job("j", "paused_by")} is not null
 where id = %(id)s
 """
 
@@ -164,16 +167,14 @@ WAKE_AT_COMMIT = f"""
 select rota.notify_at_commit({late("least(next_run_at, now())", "true")}) from rota.job where id = %(id)s
 """
 
-_PAUSE = f"clock_timestamp(), paused, paused_by, {tick('paused_at')}, paused_reason"
-LOCK_QUEUE_PAUSE = f"select {_PAUSE} from rota.queue where name = %(id)s for update"
-LOCK_JOB_PAUSE = f"select {_PAUSE} from rota.job where id = %(id)s for update"
+LOCK_QUEUE_PAUSE = "select clock_timestamp(), paused from rota.queue where name = %(id)s for update"
+LOCK_JOB_PAUSE = "select clock_timestamp(), paused from rota.job where id = %(id)s for update"
 
-_SET_PAUSE = "paused = %(paused)s, paused_by = %(by)s, paused_at = %(at)s, paused_reason = %(reason)s"
-PAUSE_QUEUE = f"update rota.queue set {_SET_PAUSE} where name = %(id)s"
+PAUSE_QUEUE = "update rota.queue set paused = %(paused)s where name = %(id)s"
 # If a job's due time has passed during its pause, the resume makes it due now. Claims would miss the older time, and
 # the period in which the run has to begin (`expires`) should count from the resume.
-PAUSE_JOB = f"""
-update rota.job set {_SET_PAUSE}, members_paused = null,
+PAUSE_JOB = """
+update rota.job set paused = %(paused)s, members_paused = null,
   next_run_at = case when %(paused)s then next_run_at else greatest(next_run_at, clock_timestamp()) end
 where id = %(id)s
 """
@@ -211,6 +212,9 @@ def lock_job(job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
         return None
     (standing,) = yield Query(STANDING, {"id": job_id})
     job = StoredJob(*standing, *rows[0][:-1])
+    if job.paused:
+        pause = yield from pauses.read_pause("job", job_id)
+        job = job._replace(paused_by=pause.by, paused_reason=pause.reason)
     job_in_order(job.args, job.policy, rows[0][-1])
     return job
 
@@ -249,10 +253,16 @@ def wake_at_commit(job_id: str) -> Steps[None]:
 
 def lock_pause(name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
     rows = yield Query(LOCK_QUEUE_PAUSE if queue else LOCK_JOB_PAUSE, {"id": name})
-    return next(((now, Paused(*pause)) for now, *pause in rows), None)
+    if not rows:
+        return None
+    ((now, paused),) = rows
+    pause = (yield from pauses.read_pause(*flagged_by(name, queue=queue))) if paused else StoredPause()
+    return now, Paused(paused, pause.by, pause.at, pause.reason)
 
 
 def write_pause(name: str, state: Paused, *, queue: bool) -> Steps[None]:
-    yield Query(PAUSE_QUEUE if queue else PAUSE_JOB, {"id": name, **state._asdict()})
+    if not queue:  # before the flag, whose trigger reads the pause
+        yield from pauses.write_pauses("job", {name: StoredPause(*state[1:]) if state.paused else None})
+    yield Query(PAUSE_QUEUE if queue else PAUSE_JOB, {"id": name, "paused": state.paused})
     if queue and not state.paused:
         yield Query(f"notify {WAKE_CHANNEL}")

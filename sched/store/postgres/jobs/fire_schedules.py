@@ -39,6 +39,7 @@ from rota.sched.store.postgres.fragments import (
     text_array,
     tick,
 )
+from rota.sched.store.postgres.jobs import pauses
 from rota.sched.store.postgres.jobs.changes import CANCEL_RUNS
 from rota.sched.store.postgres.jobs.claim import DISPATCH, expires, if_live
 from rota.sched.store.postgres.jobs.overlap import HAS_TURN, NO_OWN_RUN
@@ -142,9 +143,11 @@ held as (
   update rota.job set held = true where id = any(%(held_ids)s::uuid[])
 ),
 broken as (
-  update rota.job j set paused = true, held = false, paused_reason = x.reason
-  from unnest(%(broken_ids)s::uuid[], %(broken_reasons)s::text[]) x(id, reason)
-  where {SAME_JOB}
+  update rota.job j set paused = true, held = false from unnest(%(broken_ids)s::uuid[]) x(id) where {SAME_JOB}
+),
+explained as (
+  {pauses.INSERT} select 'job', id::text, null, null, reason, null
+  from unnest(%(broken_ids)s::uuid[], %(broken_reasons)s::text[]) x(id, reason) {pauses.REPLACING}
 )
 select {DISPATCH} from fired where state = 'waiting'
 """

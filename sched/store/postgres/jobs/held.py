@@ -9,6 +9,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.model.limits import JOB
 from rota.sched.model.limits.held import NO_QUEUE, HeldRun
 from rota.sched.store.postgres.fragments import HELD, IDLE, JOB_TO_RUN, PENDING, SAME_RUN, array, tick
+from rota.sched.store.postgres.jobs import pauses
 from rota.sched.store.transaction import Query, Steps
 lazy from rota.sched.model.attempts import Dispatch
 
@@ -28,12 +29,11 @@ select job_id, part, {JOB_TO_RUN}, scheduled_for, due_at, least(due_at, claimed_
 # Pauses or resumes held runs. With `again`, a run is no longer held, and a scheduler checks its limits again once it is
 # due. `claimed_at` moves to that time, because the search for stuck runs skips old claims (ALIVE in fragments.py).
 WRITE_HELD = f"""
-update rota.run r set limits = x.limits, dispatch = 0, paused_by = x.by, paused_at = x.at, paused_reason = x.reason,
+update rota.run r set limits = x.limits, dispatch = 0,
   state = case when x.again then 'waiting' else 'held' end,
   ready_at = case when x.again then greatest(clock_timestamp(), r.due_at) else {HELD} end,
   claimed_at = case when x.again then greatest(clock_timestamp(), r.due_at) else r.claimed_at end
-from unnest(%(tick)s::timestamptz[], %(limits)s::text[], %(by)s::text[], %(at)s::timestamptz[], %(reason)s::text[], %(again)s::boolean[])
-  x(tick, limits, by, at, reason, again)
+from unnest(%(tick)s::timestamptz[], %(limits)s::text[], %(again)s::boolean[]) x(tick, limits, again)
 where r.job_id = %(id)s and r.scheduled_for = x.tick
 """
 
@@ -45,41 +45,44 @@ from rota.job j where j.id = %(id)s and r.job_id = %(id)s and r.scheduled_for = 
 
 _ASKED_AT = "least(r.due_at, coalesce((r.lineage -> -1 ->> 'at')::timestamptz, r.scheduled_for))"
 """SQL for the time at which run `r` was scheduled, triggered or last redriven (`Run.asked_at`)."""
-_PAUSES = f"j.paused_by is not null and j.paused and ({_ASKED_AT} < j.paused_at or r.backfill is not null)"
+_PAUSES = f"""case when j.paused then (
+  select p.paused_by is not null and ({_ASKED_AT} < p.paused_at or r.backfill is not null)
+  from rota.pause p where p.kind = 'job' and p.target = j.id::text) end"""
 """Whether the pause of schedule `j` stops its run `r`.
 
 A run that was triggered or redriven during the pause is not stopped.
 """
 IS_PAUSED = f"(select {_PAUSES} from rota.job j where j.id = r.job_id) is true"
-NOTED = "(select p.{1} from rota.paused_run p where p.job_id = {0}.job_id and p.scheduled_for = {0}.scheduled_for)"
-"""SQL for a column of the run's own pause in `paused_run`. Null if the run has none."""
-IS_NOTED = f"{NOTED.format('r', 'paused_by')} is not null"
+IS_NOTED = f"{pauses.of_run('r', 'kind')} is not null"
+"""Whether run `r` has a pause of its own."""
 
-NOTE_PAUSE = """
-insert into rota.paused_run select job_id, scheduled_for, %(by)s, %(at)s, %(reason)s from rota.run where job_id = %(id)s
+NOTE_PAUSE = f"""
+{pauses.INSERT} select 'run', {pauses.run_target("r")}, %(by)s, %(at)s, %(reason)s, null from rota.run r where job_id = %(id)s
 order by scheduled_for on conflict do nothing returning 1
 """
-FORGET_PAUSE = """
-with gone as (delete from rota.paused_run where job_id = %(id)s returning job_id, scheduled_for)
-select 1 from gone join rota.run using (job_id, scheduled_for)
+FORGET_PAUSE = f"""
+delete from rota.pause where kind = 'run'
+  and target = any(array(select {pauses.run_target("r")} from rota.run r where job_id = %(id)s)) returning 1
 """
 
 # A paused run is held with an empty name (NO_QUEUE) as the queue in its gates, so that no admission starts it.
-# If another transaction has locked the schedule or the row in `paused_run`, it may be a resume that has not seen this
+# If another transaction has locked the schedule or the run's own pause, it may be a resume that has not seen this
 # run. The run then keeps its queue, so the next admission checks the pause again.
 # A held run needs at least one gate. A run without limits gets the gate that keeps the runs of its job from
 # overlapping, until its gates are computed again.
 _GATES = f"coalesce(r.limits::jsonb, jsonb_build_array(r.queue, jsonb_build_array('{JOB}' || r.job_id, '')))"
 HOLD_PAUSED = f"""
 with stopped as materialized (
-  select x.id, x.tick from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick) cross join lateral (
-    select from rota.run r where {SAME_RUN} and r.{IDLE} and ({IS_PAUSED} or {IS_NOTED}) for update of r skip locked) found
+  select x.id, x.tick, target from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick) cross join lateral (
+    select {pauses.run_target("r")} as target from rota.run r
+    where {SAME_RUN} and r.{IDLE} and ({IS_PAUSED} or {IS_NOTED}) for update of r skip locked) found
 ),
 locked as materialized (
   select id from rota.job where id = any(array(select id from stopped)) and paused for share skip locked
 ),
 noted as materialized (
-  select job_id from rota.paused_run where job_id = any(array(select id from stopped)) for share skip locked
+  select left(target, 36)::uuid as job_id from rota.pause
+  where kind = 'run' and target = any(array(select target from stopped)) for share skip locked
 )
 update rota.run r set state = 'held', ready_at = {HELD}, dispatch = 0, retry_at = null,
   limits = (case when x.id in (select id from locked union all select job_id from noted)

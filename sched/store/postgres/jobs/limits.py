@@ -2,11 +2,13 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
+from typing import Any
 
 from psycopg.types.json import Jsonb
 from rota.sched.model.limits import JOB, StoredLimit
 from rota.sched.model.limits.held import PAUSED_PREFIX
 from rota.sched.store.common.limits.renew_gates import Progress
+from rota.sched.store.pauses import StoredPause, joined_state, split_state
 from rota.sched.store.postgres.fragments import (
     ALIVE,
     HELD,
@@ -19,15 +21,18 @@ from rota.sched.store.postgres.fragments import (
     key_of,
     tick,
 )
+from rota.sched.store.postgres.jobs.pauses import FIELDS, write_pauses
 from rota.sched.store.transaction import Query, Steps, first_value
 lazy from rota.sched.model.limits.admission import HeldGroup
 
 LOCK = "select clock_timestamp() from rota.duty where name = 'turns' for update"
-LIMITS = "select name, handlers, code, own, state from rota.limits"
+LIMITS = f"""
+select name, handlers, code, own, gauge_state,
+  (select array[{FIELDS}] from rota.pause p where p.kind = 'limit' and p.target = l.name) from rota.limits l"""
 WRITE = """
-insert into rota.limits (name, handlers, key, code, own, state) values (%s, %s, %s, %s, %s, %s)
+insert into rota.limits (name, handlers, key, code, own, gauge_state) values (%s, %s, %s, %s, %s, %s)
 on conflict (name) do update set handlers = excluded.handlers, key = excluded.key, code = excluded.code, own = excluded.own,
-  state = excluded.state
+  gauge_state = excluded.gauge_state
 """
 
 # A scheduler locks its own row while it *claims* due jobs, that is, turns them into runs. So CLAIMS waits for the
@@ -113,18 +118,28 @@ def lock_turns() -> Steps[datetime]:
 
 
 def known_limits() -> Steps[dict[str, StoredLimit]]:
-    return {name: StoredLimit(name, *rest) for name, *rest in (yield Query(LIMITS))}
+    return _by_name((yield Query(LIMITS)))
 
 
 def named_limits(names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
     rows = (yield Query(f"{LIMITS} where name = any(%s::text[])", [list(names)])) if names else []
-    return {name: StoredLimit(name, *rest) for name, *rest in rows}
+    return _by_name(rows)
+
+
+def _by_name(rows: Sequence[Any]) -> dict[str, StoredLimit]:
+    return {
+        name: StoredLimit(name, handlers, code, own, joined_state(state, pause and StoredPause(*pause)))
+        for name, handlers, code, own, state, pause in rows
+    }
 
 
 def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:
+    pauses = {}
     for name, limit in sorted(limits.items()):
-        rules = (Jsonb(dict(each)) for each in (limit.code, limit.own, limit.state))
+        state, pauses[name] = split_state(limit.state)
+        rules = (Jsonb(dict(each)) for each in (limit.code, limit.own, state))
         yield Query(WRITE, [name, list(limit.handlers), limit.key, *rules])
+    yield from write_pauses("limit", pauses)
     if useless := [name for name, limit in limits.items() if limit.useless]:
         yield Query("delete from rota.limits where name = any(%s)", [useless])
 

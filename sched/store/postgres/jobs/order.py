@@ -25,7 +25,7 @@ from rota.sched.store.postgres.fragments import (
     text_array,
     tick,
 )
-from rota.sched.store.postgres.jobs.held import NOTED
+from rota.sched.store.postgres.jobs import pauses
 from rota.sched.store.transaction import Query, Steps, first_value
 
 NOTES = 1000
@@ -139,18 +139,18 @@ HEADS = f"""
 select l.order_key, p.job_id::text, p.position,
   (select true from rota.order_place n where n.order_key = l.order_key and n.position > p.position order by position limit 1) is true,
   x.state, {tick("x.due_at")}, {tick("x.since")},
-  {tick("coalesce(x.paused_at, (select q.paused_at from rota.queue q where q.name = x.queue and q.paused))")},
+  {tick(f"coalesce(x.paused_at, (select {pauses.of_queue('q', 'paused_at')} from rota.queue q where q.name = x.queue))")},
   case when x.paused_at is null then x.queue end
 from ((select order_key from rota.order_line order by order_key limit {SEARCHED})
   union (select order_key from rota.order_place order by job_id limit {SEARCHED})
   union (select order_key from rota.order_place where died limit {SEARCHED})) l
 cross join lateral ({_FIRST}) p cross join lateral (
   select case when needs is not null then 'needs' when {job_waits_for("turn")} then 'behind' else 'scheduled' end,
-    case when {job_waits_for("turn")} then scheduled_for else next_run_at end, created_at, case when paused then paused_at end, queue
+    case when {job_waits_for("turn")} then scheduled_for else next_run_at end, created_at, {pauses.of_job("job", "paused_at")}, queue
   from rota.job where id = p.job_id
   union all select case when {run_waits_for("turn")} then 'behind' else {SHOWN_STATE} end, due_at,
     case when {SHOWN_STATE} = '{SLEEPING}' then scheduled_for else coalesce(begun_at, due_at) end,
-    coalesce(paused_at, {NOTED.format("r", "paused_at")}),
+    {pauses.of_run("r", "paused_at")},
     case when ready_at is not null then queue end from rota.run r where job_id = p.job_id
   union all select 'dead', due_at, died_at, null, queue from rota.dead where job_id = p.job_id
   limit 1) x(state, due_at, since, paused_at, queue)

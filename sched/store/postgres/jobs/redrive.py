@@ -26,6 +26,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.jobs.access import may, rights_of
+from rota.sched.store.postgres.jobs.pauses import run_target
 from rota.sched.store.postgres.key_order import job_order, job_texts_in_order
 from rota.sched.store.transaction import Query, Steps, first_value, transaction
 lazy from rota.sched.store.postgres.jobs.base import Base
@@ -112,7 +113,7 @@ uncancelled as (
   delete from rota.cancelled_run c using again a where c.job_id = a.job_id and c.scheduled_for = a.scheduled_for
 ),
 unpaused as (
-  delete from rota.paused_run p using again a where p.job_id = a.job_id and p.scheduled_for = a.scheduled_for
+  delete from rota.pause where kind = 'run' and target = any(array(select {run_target("a")} from again a))
 ),
 woken as materialized (select pg_notify('{WAKE_CHANNEL}', '') from again limit 1)
 select job_id::text, {tick("scheduled_for")}, claimed_at from again, woken

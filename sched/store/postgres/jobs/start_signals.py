@@ -48,7 +48,7 @@ from (select job_id from rota.signal g where {_UNREAD} and job_id > %s order by 
 """
 
 LOCK_UNBEGUN = f"""
-select {tick("scheduled_for")}, {tick("due_at")}, policy, handler, queue, tenant, paused_by is not null from rota.run
+select {tick("scheduled_for")}, {tick("due_at")}, policy, handler, queue, tenant, waits_for is not distinct from 'pause' from rota.run
 where job_id = %s and begun_at is null and lineage is null and order_key is null for no key update
 """
 

@@ -5,7 +5,7 @@ can start there (`sched/scheduler/lanes.py`).
 """
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from datetime import date
 from typing import Any, NamedTuple
@@ -14,7 +14,6 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.attempts import NO_RESULT
-from rota.sched.model.limits.held import PAUSED_PREFIX
 from rota.sched.model.states import SLEEPING, STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
@@ -27,7 +26,6 @@ from rota.sched.store.postgres.fragments import (
     ALIVE,
     CANCELLED_FOR,
     FOREVER,
-    IS_HELD,
     JOB_TO_RUN,
     LAST_ACTIVE,
     NOT_HELD,
@@ -40,8 +38,8 @@ from rota.sched.store.postgres.fragments import (
     tick,
     whole_policy,
 )
+from rota.sched.store.postgres.jobs import pauses
 from rota.sched.store.postgres.jobs.earlier import REACHED
-from rota.sched.store.postgres.jobs.held import NOTED
 from rota.sched.store.postgres.jobs.order import heads
 from rota.sched.store.postgres.key_order import row_in_order
 from rota.sched.store.postgres.reading.latest_rows import latest, searched_since
@@ -97,23 +95,18 @@ _LINE = "(select job.*, position from (select job_id, position from rota.order_p
 """The jobs of one order key, with their positions in its line."""
 _HAS_NO_JOB = "(select true from rota.job j where j.id = run.job_id) is null"
 _WITH_PAUSED_RUNS = f"""(
-  select id, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, paused, paused_by, paused_reason, paused_at,
+  select id, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, paused,
     held, version, name, schedule, runs_left, changes, needs from {{jobs}}
   union all (select distinct on (job_id) job_id, {JOB_TO_RUN}, scheduled_for,
     coalesce(case when {run_waits_for("turn")} then ready_at end, nullif(coalesce(retry_at, due_at), {FOREVER}), scheduled_for),
-    scheduled_for, true, coalesce(run.paused_by, p.paused_by),
-    coalesce(run.paused_reason, p.paused_reason), coalesce(run.paused_at, p.paused_at),
+    scheduled_for, true,
     false, 1, null::text, null::jsonb, null::int, null::jsonb, null::text
-  from rota.run left join rota.paused_run p using (job_id, scheduled_for)
-  where case when coalesce(run.paused_by, p.paused_by) is not null then {_HAS_NO_JOB} end
+  from {pauses.PAUSED_RUNS} where p.kind = 'run' and {_HAS_NO_JOB}
   order by job_id desc, scheduled_for desc)) job"""
 """The table of jobs, and a row for each job that has left it and whose run is paused."""
 STATUS_PAUSED = f"""
 select count(*)::int from (
-  (select job_id from rota.paused_run p
-    where (select true from rota.run where job_id = p.job_id and scheduled_for = p.scheduled_for) limit {COUNTED + 1})
-  union (select job_id from rota.run r
-    where {IS_HELD} and limits like '{PAUSED_PREFIX}%' and paused_by is not null limit {COUNTED + 1})) run
+  select distinct job_id from (select job_id from {pauses.PAUSED_RUNS} where p.kind = 'run' limit {COUNTED + 1}) x) run
 where {_HAS_NO_JOB}
 """
 LISTS = {
@@ -220,9 +213,21 @@ class _Runs(NamedTuple):
     reached: str
 
 
+def _pause_columns(column: Callable[[str], str]) -> dict[str, str]:
+    """SQL for the fields of a list that describe a pause."""
+    return {name: column(name) for name in ("paused_by", "paused_reason")} | {"paused_at": tick(column("paused_at"))}
+
+
+def _pause_of_job(column: str) -> str:
+    """SQL for a column of the pause of job `x`. That row can also stand for a run (`_WITH_PAUSED_RUNS`)."""
+    of_run = f"(select {pauses.of_run('r', column)} from (select x.id as job_id, x.scheduled_for) r)"
+    has_row = "(select true from rota.job j where j.id = x.id)"
+    return f"case when not x.paused then null when {has_row} then {pauses.of_job('x', column)} else {of_run} end"
+
+
 _QUEUE = {
-    **{name: f"q.{name}" for name in ("name", "paused", "cap", "paused_by", "paused_reason")},
-    "paused_at": tick("q.paused_at"),
+    **{name: f"q.{name}" for name in ("name", "paused", "cap")},
+    **_pause_columns(lambda name: pauses.of_queue("q", name)),
     "dead": "(select count(*)::int from (select from rota.dead d where d.queue = q.name limit %(counted)s) x)",
     "last_death": f"""case when newest.job_id is not null then jsonb_build_object('queue', q.name,
       'job_id', newest.job_id, 'scheduled_for', {tick("newest.scheduled_for")}, 'handler', newest.handler,
@@ -450,9 +455,7 @@ def _columns(kind: RowKind, *, whole: bool = False) -> dict[str, str]:
         "policy": whole_policy("x", job=kind != "run"),
         "args": "args" if whole else brief("args"),
     }
-    if kind == "run":
-        special |= {name: f"coalesce({name}, {NOTED.format('x', name)})" for name in ("paused_by", "paused_reason")}
-        special["paused_at"] = tick(f"coalesce(paused_at, {NOTED.format('x', 'paused_at')})")
+    special |= _pause_columns((lambda name: pauses.of_run("x", name)) if kind == "run" else _pause_of_job)
     names = [*COLUMNS[kind].split(), "json_order"]
     names += [f"{name}_order" for name in ("result", "checkpoint") if name in names]
     return {name: special.get(name, tick(name) if name.endswith("_at") else name) for name in names}
@@ -510,7 +513,7 @@ def _count_jobs(walk: _Walk, queues: Sequence[str], due: Collection[_Total]) -> 
     paused, held = (yield from _count("job", "paused")), (yield from _count("job", "held and not paused"))
     ((waiting,),) = yield Query(STATUS_SCHEDULED, {**walk.lanes(queues), "each": COUNTED + 1})
     scheduled = yield from _total("job", waiting + paused.n + held.n)
-    claimed = yield from _total("paused_run", (yield Query(STATUS_PAUSED))[0][0])
+    claimed = yield from _total("pause", (yield Query(STATUS_PAUSED))[0][0])
     paused = _Total(paused.n + claimed.n, paused.estimated or claimed.estimated)
     all_due = _Total(sum(each.n for each in due), any(each.estimated for each in due))
     totals = {"scheduled": scheduled, "paused": paused, "due": all_due}

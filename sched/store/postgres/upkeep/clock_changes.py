@@ -14,6 +14,7 @@ from uuid import UUID
 from rota.sched.base.durations import count_text, rough_text
 from rota.sched.model.planning import not_computed
 from rota.sched.store.postgres.fragments import ASLEEP, SAME_RUN, run_waits_for
+from rota.sched.store.postgres.jobs import pauses
 from rota.sched.store.postgres.jobs.changes import WAKE
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.timing.recompute import MOST_RAN, corrected
@@ -63,8 +64,12 @@ update rota.job set scheduled_for = %(tick)s, next_run_at = %(due)s, zone_data =
 where id = %(id)s
 """
 
-BROKEN = """
-update rota.job set paused = true, paused_reason = coalesce(paused_reason, %(reason)s), zone_data = %(release)s where id = %(id)s
+BROKEN = f"""
+with explained as (
+  {pauses.INSERT} select 'job', id::text, {pauses.of_job("j", "paused_by")}, {pauses.of_job("j", "paused_at")},
+    coalesce({pauses.of_job("j", "paused_reason")}, %(reason)s), null from rota.job j where id = %(id)s {pauses.REPLACING}
+)
+update rota.job set paused = true, zone_data = %(release)s where id = %(id)s
 """
 
 # Corrects the times of live runs after the clock was set back. A retry keeps its backoff, counted from now. Its message

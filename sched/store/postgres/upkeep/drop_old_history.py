@@ -15,6 +15,7 @@ from rota.sched.model.job import KEY_RECHECK_SECONDS, KEY_SECONDS
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
 from rota.sched.store.postgres.create_history_days import AHEAD, ATTACHED, DAY, TABLES, make_days, older_than
 from rota.sched.store.postgres.fragments import tick
+from rota.sched.store.postgres.jobs.pauses import FORGET_ENDED
 from rota.sched.store.postgres.jobs.receipts import OF_RUN
 from rota.sched.store.transaction import Query, Steps, transaction
 lazy from rota.sched.store.protocol import AsyncLink, Store
@@ -60,10 +61,10 @@ FORGET_WITH_JOBS = [
     for table, old in (
         # A replacement finds the clean-ups that it waits for through these rows.
         ("replaced_job", f"not {_NEEDED.replace('k.job_id', 'k.replacement')} and "),
-        *((table, "") for table in ("cancelled_run", "paused_run", "key_runner", "former_key")),
+        *((table, "") for table in ("cancelled_run", "key_runner", "former_key")),
         ("former_name", "until < clock_timestamp() and "),
     )
-]
+] + [FORGET_ENDED]
 
 STALE = f"select {DAY} from {TABLES} and {ATTACHED} and {older_than('%s')} order by 1"
 DETACHED = f"select 1 from {TABLES} and {DAY} = %s and not {ATTACHED}"
