@@ -1,5 +1,6 @@
 """Tests of the SQL store's migrations that SQLite and MariaDB share. Each provides `new_url`, which makes an empty database."""
 
+import json
 import re
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
@@ -7,6 +8,7 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
+from alembic import command
 from rota import NotMigrated
 from rota.sched.base.errors import Refused
 from rota.sched.model.access import Right
@@ -18,6 +20,8 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.values import NewMember
 
+from tests.store.schema import test_former_pauses as former
+
 __all__ = [
     "test_a_migration_waits_until_no_member_is_live",
     "test_a_new_store_equals_one_that_has_had_all_migrations",
@@ -27,6 +31,7 @@ __all__ = [
     "test_many_hosts_can_migrate_at_once",
     "test_members_refuse_a_store_that_lacks_a_migration_of_the_same_schema_version",
     "test_only_a_store_without_rights_gets_the_default_one",
+    "test_the_pauses_of_each_kind_move_into_their_table",
     "test_the_schema_of_a_later_release_stays_as_it_is",
 ]
 
@@ -160,6 +165,25 @@ def test_a_migration_waits_until_no_member_is_live(new_url):
         house.bed.silence(old)
         house.store.migrate()
         assert rows(house.store)["rota_migration"] == [(migrate.LATEST,)]
+
+
+def test_the_pauses_of_each_kind_move_into_their_table(new_url, monkeypatch):
+    with closing(SqlStore(new_url())) as store:
+        with store._engine.begin() as connection, monkeypatch.context() as patch:
+            patch.setattr(command, "upgrade", lambda config, _, upgrade=command.upgrade: upgrade(config, "0025"))
+            migrate.run_migrations(connection)
+            job = {"is_schedule": False, "held": False, "version": 1}
+            run = {"catchup": False, "audits": 0, "attempt": 0, "losses": 0, "cancel_requested": False}
+            former.add_rows(connection, "rota_", job=job, run=run, held={}, queue="queue")
+            noted = "update rota_run set paused_by = 'cy', paused_at = due_at, paused_reason = 'wait' where fence = 1"
+            connection.exec_driver_sql(noted)
+            for name, state in former.LIMITS.items():
+                former.insert(connection, "rota_limit", name=name, rules=json.dumps({"state": state}))
+        store.migrate()
+        found = rows(store)
+        assert {*found["rota_pause"]} == former.MOVED
+        assert {name: json.loads(text).get("state", {}) for name, text in found["rota_limit"]} == former.RESTS
+        assert [(run.waits_for, run.limits) for run in found["rota_run"]] == [("pause", former.GATES), (None, None)]
 
 
 def test_the_schema_of_a_later_release_stays_as_it_is(new_url):

@@ -290,6 +290,7 @@ def test_a_limit_can_be_paused_until_it_is_resumed(house: House) -> None:
     gate.submit(1)
     house.bed.pass_time(86_400)
     assert gate.claim() == []
+    assert [gate.change()["stripe"][name] for name in ("paused", "paused_until")] == [True, None]
     gate.change(PauseLimit("stripe", 0, "ann@here"))
     assert len(gate.claim()) == 1
 

@@ -7,8 +7,8 @@ import sqlalchemy as sa
 from rota.sched.store.pauses import COLUMNS, PauseKind, StoredPause, run_target
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, insert_missing, locking, portions
+from rota.sched.store.sql.drivers import MYSQL
 from rota.sched.store.transaction import Query, Steps
-from sqlalchemy.dialects import sqlite
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.store.sql.base import Base
 
@@ -55,12 +55,13 @@ def write_pauses(store: Base, kind: PauseKind, pauses: Mapping[str, StoredPause 
     """Stores pauses by their targets. None deletes a pause, which should exist: MariaDB would lock the gap otherwise."""
     for target, pause in sorted(pauses.items()):
         if pause:
-            key = {"kind": kind, "target": target}
-            if store.dialect == "sqlite":
-                yield Query(sqlite.insert(t.pause).on_conflict_do_nothing(), [key])
-            else:
+            key, values = {"kind": kind, "target": target}, dict(zip(COLUMNS, pause, strict=True))
+            if store.dialect in MYSQL:
                 yield from insert_missing(t.pause, [key])
-            yield Query(sa.update(t.pause).filter_by(**key).values(dict(zip(COLUMNS, pause, strict=True))))
+                yield Query(sa.update(t.pause).filter_by(**key).values(values))
+            else:
+                yield from delete_pauses(kind, [target])
+                yield Query(sa.insert(t.pause), [key | values])
     yield from delete_pauses(kind, (target for target, pause in pauses.items() if pause is None))
 
 

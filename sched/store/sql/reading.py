@@ -289,8 +289,7 @@ def status(store: Base) -> Steps[StatusView]:
     rows = yield Query(sa.select(name.label("name"), *others).order_by(name))
     queues = [{**row._asdict(), "dead": dead.get(row.name, (0, None))[0]} for row in rows]
     stored = yield from pauses.read_pauses("limit", (f"queue:{row.name}" for row in rows if row.paused))
-    for queue in queues:
-        queue |= _pause_fields(stored.get(f"queue:{queue['name']}"))
+    queues = [queue | _pause_fields(stored.get(f"queue:{queue['name']}")) for queue in queues]
     yield from _add_backlogs(queues, {queue: due for queue, (_, _, due, _) in jobs.items()}, now)
     last = (yield from store.rows("dead", Filter(limit=1))) if dead else []
     days = yield from _days(store)

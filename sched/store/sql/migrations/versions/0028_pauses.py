@@ -51,7 +51,7 @@ def upgrade() -> None:
         left = [name for name in _FORMER if name in _columns(table)]
         if len(left) == len(_FORMER):
             rows = sa.select(sa.literal(kind), target, *map(_text, _FORMER)).select_from(sa.table(table))
-            op.execute(_PAUSE.delete().where(_PAUSE.c.kind == kind))
+            rows = rows.where(~sa.exists().where(_PAUSE.c.kind == kind, _PAUSE.c.target == target))
             op.execute(_PAUSE.insert().from_select(["kind", "target", *_FORMER], rows.where(sa.text(which))))
         for name in left:
             op.drop_column(table, name)
