@@ -318,9 +318,9 @@ def overview(
     held: Counter[tuple[str, str | None]] = Counter()
     since: dict[str, str] = {}
     for group in groups:
-        # A paused run (its queue is empty), or one that waits for another run of its job, counts as held only for the
+        # A paused run, or one that waits for another run of its job, counts as held only for the
         # limits that are full anyway.
-        other = not group.queue or any(gauges[JOB + job].used[None] for job in group.jobs)
+        other = group.paused or any(gauges[JOB + job].used[None] for job in group.jobs)
         for name, key in gates_in(group.limits):
             if other and not gauges[name].wait(group.queue, key):
                 continue

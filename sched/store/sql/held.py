@@ -1,13 +1,12 @@
 """Statements that pause and update runs which wait for a limit, in the SQL store (`sched/store/common/limits/held.py`)."""
 
-import json
 from collections.abc import Sequence
 
 import sqlalchemy as sa
 from rota.sched.base.ids import RunKey
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits.gates import gates
-from rota.sched.model.limits.held import NO_QUEUE, HeldRun, with_queue
+from rota.sched.model.limits.held import HeldRun
 from rota.sched.model.run import Run, expiry
 from rota.sched.store.pauses import StoredPause, run_target
 from rota.sched.store.sql import pauses
@@ -48,7 +47,9 @@ def write_held(store: Base, job_id: str, runs: Sequence[HeldRun]) -> Steps[None]
     changed = []
     for key, run in (yield from store.runs_of(changes)).items():
         _, limits, again = changes[key]
-        changed.append(run.withdrawn(max(now, run.due_at))._replace(limits=limits) if again else run.held(limits))
+        changed.append(
+            run.withdrawn(max(now, run.due_at))._replace(limits=limits) if again else run.held(limits, "pause")
+        )
     yield from store.write(changed)
 
 
@@ -72,9 +73,8 @@ def hold_paused(runs: Sequence[Run]) -> Steps[dict[RunKey, Run]]:
     """Keeps locked runs from starting if their job is paused: puts them into the state `held`, and returns them.
 
     A run that was triggered or redriven during the pause is not stopped. If another transaction has locked the
-    schedule, that may be a resume that has not seen the run. The run is then held without the usual mark of a pause,
-    which is an empty queue name (NO_QUEUE) in its column `limits`. So a scheduler checks the pause again before it
-    starts the run.
+    schedule, that may be a resume that has not seen the run. The run then waits for its limits instead of the
+    resume. So a scheduler checks the pause again before it starts the run.
     """
     since = dict((yield from in_portions(_PAUSED, {run.job_id for run in runs})))
     own = yield from pauses.of_runs(run.key for run in runs)
@@ -88,7 +88,7 @@ def hold_paused(runs: Sequence[Run]) -> Steps[dict[RunKey, Run]]:
     # A held run must name at least one limit in its column `limits`. So a run without any gets the one that forbids
     # overlapping runs of its job, until a scheduler computes the column again.
     for run in stopped:
-        limits = json.loads(str(run.limits or gates((), run, alone=True)))
-        held[run.key] = run.held(with_queue(limits, NO_QUEUE if run.key in own or run.job_id in locked else run.queue))
+        limits = str(run.limits or gates((), run, alone=True))
+        held[run.key] = run.held(limits, "pause" if run.key in own or run.job_id in locked else "limit")
     yield from Base.replace_rows([*held.values()])
     return held

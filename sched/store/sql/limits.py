@@ -9,7 +9,6 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.model.limits.gates import JOB, StoredLimit, gates, is_alone, outside, place_limits
-from rota.sched.model.limits.held import PAUSED_PREFIX
 from rota.sched.model.planning import takes_turns
 from rota.sched.model.run import Run
 from rota.sched.model.states import is_admitted, states_that
@@ -30,7 +29,7 @@ _NAMED = _LIMITS.where(t.limit.c.name.in_(KEYS))
 _OPTIONS = sa.select(t.handler.c.name, t.handler.c.options, t.handler.c.declarations)
 _OPTIONS = _OPTIONS.where(t.handler.c.name.in_(KEYS))
 _SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", expanding=True)), _j.is_schedule)
-_HAS_MESSAGE = sa.or_(_r.ready_at.is_(None), _r.dispatch != 0)
+_HAS_MESSAGE = sa.or_(t.PUBLISHED, _r.dispatch != 0)
 """Selects runs that may have a valid message.
 
 A `ready_at` normally means that the run waits for a new message. But if the run has lost its worker, its old message
@@ -42,7 +41,7 @@ _ALONE = _ALONE.where(_r.limits.contains(f'["{JOB}' + _r.job_id))
 
 A dead run keeps its gates, so that the rule still holds after a redrive.
 """
-_HELD = sa.select(*t.RUN).where(_r.state == "held")
+_HELD = sa.select(*t.RUN).where(_r.waits_for == "limit")
 
 
 def clock(store: Base) -> Steps[datetime]:
@@ -148,7 +147,7 @@ def _new_gates(store: Base, runs: Sequence[Run]) -> Steps[dict[RunKey, str | Non
 
     Skips paused runs, which get theirs when they are resumed.
     """
-    held = [run for run in runs if run.state == "held" and not str(run.limits).startswith(PAUSED_PREFIX)]
+    held = [run for run in runs if run.waits_for == "limit"]
     new = yield from gates_of(store, held)
     return {run.key: new[run.key] for run in held if new[run.key] != run.limits}
 

@@ -128,8 +128,8 @@ def _sections(store: Store) -> Steps[list[_Section]]:
 
 
 def held_queues(store: Store) -> Steps[set[str]]:
-    """The queues that have held runs. A paused run is in no queue."""
-    return {queue for section in (yield from _sections(store)) if (queue := queue_in(section.known[0]))}
+    """The queues that have runs which wait for a limit."""
+    return {queue_in(section.known[0]) for section in (yield from _sections(store))}
 
 
 def _after(store: Store, sections: Iterable[_Section], place: str, most: int) -> Steps[list[str]]:
@@ -224,7 +224,7 @@ def free_room(store: Store, names: Collection[str], now: datetime) -> Steps[dict
     Leaves out the limits that a held run waits for, so that new runs do not overtake it. The caller must hold the lock
     that guards all starts of held runs (`lock_turns`).
     """
-    heads = [section.known[0] for section in (yield from _sections(store)) if queue_in(section.known[0])]
+    heads = [section.known[0] for section in (yield from _sections(store))]
     awaited = {name for head in heads for name, _ in gates_in(head)}
     # Only the first group of each section was read, and the others may have other tenants. So skip all tenants' limits
     # while any run is held.

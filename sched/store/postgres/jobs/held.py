@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 from rota.sched.base.ids import RunKey
 from rota.sched.model.limits import JOB
-from rota.sched.model.limits.held import NO_QUEUE, HeldRun
-from rota.sched.store.postgres.fragments import HELD, IDLE, JOB_TO_RUN, PENDING, SAME_RUN, array, tick
+from rota.sched.model.limits.held import HeldRun
+from rota.sched.store.postgres.fragments import IDLE, JOB_TO_RUN, PENDING, SAME_RUN, array, tick
 from rota.sched.store.postgres.jobs import pauses
 from rota.sched.store.transaction import Query, Steps
 lazy from rota.sched.model.attempts import Dispatch
@@ -28,10 +28,10 @@ select job_id, part, {JOB_TO_RUN}, scheduled_for, due_at, least(due_at, claimed_
 
 # Pauses or resumes held runs. With `again`, a run is no longer held, and a scheduler checks its limits again once it is
 # due. `claimed_at` moves to that time, because the search for stuck runs skips old claims (ALIVE in fragments.py).
-WRITE_HELD = f"""
+WRITE_HELD = """
 update rota.run r set limits = x.limits, dispatch = 0,
-  state = case when x.again then 'waiting' else 'held' end,
-  ready_at = case when x.again then greatest(clock_timestamp(), r.due_at) else {HELD} end,
+  state = case when x.again then 'waiting' else 'held' end, waits_for = case when not x.again then 'pause' end,
+  ready_at = case when x.again then greatest(clock_timestamp(), r.due_at) end,
   claimed_at = case when x.again then greatest(clock_timestamp(), r.due_at) else r.claimed_at end
 from unnest(%(tick)s::timestamptz[], %(limits)s::text[], %(again)s::boolean[]) x(tick, limits, again)
 where r.job_id = %(id)s and r.scheduled_for = x.tick
@@ -65,9 +65,8 @@ delete from rota.pause where kind = 'run'
   and target = any(array(select {pauses.run_target("r")} from rota.run r where job_id = %(id)s)) returning 1
 """
 
-# A paused run is held with an empty name (NO_QUEUE) as the queue in its gates, so that no admission starts it.
 # If another transaction has locked the schedule or the run's own pause, it may be a resume that has not seen this
-# run. The run then keeps its queue, so the next admission checks the pause again.
+# run. The run then waits for its limits, so the next admission checks the pause again.
 # A held run needs at least one gate. A run without limits gets the gate that keeps the runs of its job from
 # overlapping, until its gates are computed again.
 _GATES = f"coalesce(r.limits::jsonb, jsonb_build_array(r.queue, jsonb_build_array('{JOB}' || r.job_id, '')))"
@@ -84,9 +83,8 @@ noted as materialized (
   select left(target, 36)::uuid as job_id from rota.pause
   where kind = 'run' and target = any(array(select target from stopped)) for share skip locked
 )
-update rota.run r set state = 'held', ready_at = {HELD}, dispatch = 0, retry_at = null,
-  limits = (case when x.id in (select id from locked union all select job_id from noted)
-    then jsonb_set({_GATES}, '{{0}}', '"{NO_QUEUE}"') else {_GATES} end)::text
+update rota.run r set state = 'held', ready_at = null, dispatch = 0, retry_at = null, limits = {_GATES}::text,
+  waits_for = case when x.id in (select id from locked union all select job_id from noted) then 'pause' else 'limit' end
 from stopped x where {SAME_RUN} returning r.job_id::text, {tick("r.scheduled_for")}
 """
 

@@ -6,13 +6,11 @@ from typing import Any
 
 from psycopg.types.json import Jsonb
 from rota.sched.model.limits import JOB, StoredLimit
-from rota.sched.model.limits.held import PAUSED_PREFIX
 from rota.sched.store.common.limits.renew_gates import Progress
 from rota.sched.store.pauses import StoredPause, joined_state, split_state
 from rota.sched.store.postgres.fragments import (
     ALIVE,
     HELD,
-    IS_HELD,
     SAME_RUN,
     WAKE_CHANNEL,
     alone,
@@ -67,12 +65,12 @@ on conflict (only_row) do update set after_job = excluded.after_job, after_tick 
 """
 REQUEST_RENEWAL = "insert into rota.regating (again) values (true) on conflict (only_row) do update set again = true"
 
-_RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.predecessor, r.limits, r.state"
+_RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.predecessor, r.limits, r.state, r.waits_for"
 _OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limits collate "C\""""
 
 # Renews the gates of one batch of held runs. It skips paused runs, which get their gates when they are resumed. A run
 # that is no longer held gets `claimed_at` set to now, because the search for stuck runs skips old claims (ALIVE in
-# fragments.py). With a test of `ready_at` instead of `state`, the planner was seen to read the whole index run_held for
+# fragments.py). With a test of `waits_for` instead of `state`, the planner was seen to read the whole index run_held for
 # each run.
 REGATE = f"""
 with portion as materialized (
@@ -80,19 +78,19 @@ with portion as materialized (
   order by 1, 2 limit %(most)s
 ),
 outdated as materialized (
-  select id, tick from portion x where case when state = 'held' and not starts_with(limits, '{PAUSED_PREFIX}') then {_OUTDATED} end
+  select id, tick from portion x where case when state = 'held' and waits_for is distinct from 'pause' then {_OUTDATED} end
 ),
 locked as materialized (
   select r.* from outdated x cross join lateral (
     select {_RUN}, r.due_at from rota.run r
-    where {SAME_RUN} and r.state = 'held' and not starts_with(r.limits, '{PAUSED_PREFIX}') for update skip locked) r
+    where {SAME_RUN} and r.state = 'held' and r.waits_for is distinct from 'pause' for update skip locked) r
 ),
 renewed as materialized (
   select id, tick, {gates("x", "x.id", alone("x"))} as limits, clock_timestamp() as at from locked x order by due_at, id
 ),
 written as (
   update rota.run r set limits = x.limits, state = case when x.limits is null then 'waiting' else 'held' end,
-    ready_at = case when x.limits is null then x.at else {HELD} end,
+    ready_at = case when x.limits is null then x.at end, waits_for = case when x.limits is not null then 'limit' end,
     claimed_at = case when x.limits is null then x.at else r.claimed_at end
   from renewed x where {SAME_RUN}
 )
@@ -103,7 +101,7 @@ _FIRST = ("00000000-0000-0000-0000-000000000000", "-infinity")
 
 OUTDATED = f"""
 select distinct x.limits from unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
-  select {_RUN} from rota.run r where {IS_HELD} and r.limits = g.limits order by r.due_at limit g.n) x
+  select {_RUN} from rota.run r where r.{HELD} and r.limits = g.limits order by r.due_at limit g.n) x
 where {_OUTDATED}
 """
 

@@ -41,6 +41,14 @@ select 'limit', name, state ->> 'by', (state ->> 'since')::timestamptz, state ->
 from rota.limits where state ? 'until' on conflict do nothing;
 update rota.limits set state = state - '{until,since,by,why}'::text[] where state ? 'until';
 
+-- An empty queue name in its gates has marked a run that a pause holds.
+drop index rota.run_held_until;
+alter table rota.run drop constraint run_held,
+  add constraint run_held check ((state = 'held') = (waits_for in ('limit', 'pause') is true)) not valid;
+update rota.run set waits_for = 'pause', limits = '[' || to_jsonb(queue)::text || substr(limits, 4)
+where waits_for = 'limit' and starts_with(limits, '["",');
+create index run_held_until on rota.run (expires_at) where waits_for in ('limit', 'pause') and expires_at is not null;
+
 alter table rota.limits rename column state to gauge_state;
 alter table rota.job drop column paused_by, drop column paused_at, drop column paused_reason;
 alter table rota.run drop column paused_by, drop column paused_at, drop column paused_reason;

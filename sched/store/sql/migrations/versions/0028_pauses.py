@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from alembic import op
 
 revision = "0028"
-down_revision = "0025"
+down_revision = "0027"
 
 _OPTIONS: dict[str, Any] = {
     f"{dialect}_{option}": value
@@ -58,6 +58,21 @@ def upgrade() -> None:
     if "rules" in _columns("rota_limit"):
         _move_limits(connection)
         op.execute("alter table rota_limit rename column rules to definition")
+    _mark_runs(connection)
+
+
+def _mark_runs(connection: sa.Connection) -> None:
+    """An empty queue name in its gates has marked a run that a pause holds."""
+    run = sa.table("rota_run", *map(_text, ("state", "queue", "limits", "waits_for")))
+    gates = '["' + run.c.queue + sa.func.substr(run.c.limits, 3)
+    paused = run.update().where(run.c.state == "held", run.c.limits.like('["",%'))
+    op.execute(paused.values(waits_for="pause", limits=gates))
+    columns = ["waits_for", "limits", "due_at"]
+    indexed = {each["name"]: each["column_names"] for each in sa.inspect(connection).get_indexes("rota_run")}
+    if indexed.get("rota_run_held") != columns:
+        if "rota_run_held" in indexed:
+            op.drop_index("rota_run_held", "rota_run")
+        op.create_index("rota_run_held", "rota_run", columns)
 
 
 def _columns(table: str) -> set[str]:
