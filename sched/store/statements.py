@@ -151,7 +151,7 @@ class Statements(Protocol):
         """
 
     def held_groups(self, most: int) -> Steps[list[HeldGroup]]:
-        """All groups of held runs, each counted up to `most`."""
+        """All groups of held runs, each counted up to `most`. Only this statement also finds those that a pause holds."""
 
     def ahead(self, limits: str, due_at: str, most: int) -> Steps[int]:
         """The number of held runs with the same limits that were due before this time, up to `most`."""
@@ -585,7 +585,7 @@ class Statements(Protocol):
         """Turns a locked run into a one-off job with the same id, tick and due time."""
 
     def write_held(self, job_id: str, runs: Sequence[HeldRun]) -> Steps[None]:
-        """Changes locked runs that are held."""
+        """Makes locked runs wait for the resume of their job, or hands them back to the schedulers (`again`)."""
 
     def note_pause(self, job_id: str, who: tuple[str, str, str | None] | None) -> Steps[bool]:
         """Records a pause on the live runs of a job that no longer has a row in `job`. Returns whether any run changed.

@@ -55,6 +55,19 @@ def test_a_paused_job_is_listed_and_counted_in_each_state_of_its_run(place, clie
     assert (paused(client), client.status().jobs["paused"]) == ([], 0)
 
 
+def test_housekeeping_deletes_only_the_pauses_of_ended_jobs_and_runs(place, client):
+    runs = [_Flow(place.house, begin=False).id for _ in range(2)]
+    jobs = [client.submit(send.call(), every("1h")).id for _ in range(2)]
+    for job in (*runs, *jobs):
+        client.pause(job)
+    client.pause_queue("mail")
+    client.cancel(runs[0])
+    client.cancel(jobs[0])
+    place.house.keep_house()
+    table = "rota.pause" if place.url.startswith("postgresql") else "rota_pause"
+    assert {target[:36] for target in place.sql(f"select target from {table}")} == {runs[1], jobs[1], "queue:mail"}
+
+
 def test_a_cancel_of_the_paused_jobs_spares_a_sleeping_run_of_a_paused_queue(place, client):
     flow = _Flow(place.house)
     client.pause_queue(next(client.runs())["queue"])

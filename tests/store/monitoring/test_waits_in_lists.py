@@ -418,7 +418,7 @@ def test_a_run_that_only_a_pause_holds_waits_for_no_limit(shop):
     shop.client.pause(job)
     shop.client.signal(job, "go")
     assert shop.run(1) == []
-    assert [(row["state"], row["waits_for"]) for row in rota("runs")] == [("held", "nothing")]
+    assert [(row["state"], row["waits_for"]) for row in rota("runs")] == [("held", "pause")]
 
 
 @pytest.mark.parametrize("dry_run", [False, True])
