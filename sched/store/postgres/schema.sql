@@ -45,11 +45,11 @@ create table rota.job (
   -- When it runs.
   schedule jsonb,                           -- null for one-off jobs
   scheduled_for timestamptz not null,       -- the nominal time of the next run
-  next_run_at timestamptz not null,         -- when that run is due (jitter moves it); 9999-12-30 while the job waits for others,
-                                            -- and 9999-12-29 while it waits behind other jobs of its order key
+  next_run_at timestamptz,                  -- when that run is due (jitter moves it); null while the job waits for `jobs` or its `turn`
+  waits_for text,                           -- `jobs`: those in the table `need`; `turn`: the earlier jobs of its order key;
+                                            -- `limit`: the end of one of the schedule's runs; null if it waits only for its time
   runs_left integer,                        -- ticks that may still become runs; null for any number
   missed integer default 0,                 -- ticks skipped since the last one that became a run; null if too many to count
-  held boolean not null default false,      -- the schedule waits for the end of one of its runs
   zone_data text collate "C",               -- the IANA release that computed scheduled_for, and the UTC offset at that time
   ahead timestamptz[],                      -- two times; the ticks between them have run early, while the server's clock was ahead
   -- What happened to it.
@@ -67,9 +67,10 @@ create table rota.job (
     least(scheduled_for, next_run_at) >= '0001-01-01 00:00+00' and greatest(scheduled_for, next_run_at) < '10000-01-01 00:00+00')
 ) with (fillfactor = 80, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02,
         autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0.1);
-create index job_due on rota.job (part, queue, next_run_at) where schedule is null and not paused;
-create index job_schedule on rota.job (queue, next_run_at) where schedule is not null and not paused and not held;
-create index job_held on rota.job (id) where held;
+create index job_due on rota.job (part, queue, next_run_at) where schedule is null and not paused and next_run_at is not null;
+create index job_schedule on rota.job (queue, next_run_at) where schedule is not null and not paused and waits_for is null;
+-- `not paused` also keeps the planner from reading this index to find one waiting job by its id.
+create index job_waiting on rota.job (waits_for, queue) where waits_for is not null and not paused;
 create index job_paused on rota.job (queue) where paused;
 create index job_expect on rota.job (id) where policy ? 'expect';
 create index job_zone_data on rota.job (coalesce(zone_data, '')) where schedule ? 'cron' and schedule ? 'tz';
@@ -79,7 +80,7 @@ create table rota.run (
   job_id uuid not null,
   scheduled_for timestamptz not null,
   part smallint not null,
-  state text not null constraint run_state check (state in ('waiting', 'running', 'retrying', 'held')),
+  state text not null constraint run_state check (state in ('waiting', 'running', 'retrying', 'held', 'sleeping')),
   -- Copied from the job.
   queue text not null,
   handler text not null,
@@ -105,9 +106,10 @@ create table rota.run (
   paced boolean not null default false,     -- one of its limits had a rate when it was published, so its begin has to record the start
   -- The message.
   waits_for text,                           -- why the run has no message: 'limit' or 'pause' while it is held, 'turn' while it waits behind
-                                            -- its order key after a redrive. Null if at most `ready_at` or `retry_at` holds it
+                                            -- its order key after a redrive, and 'time' or 'signal' while it sleeps with or without a timeout.
+                                            -- Null if at most `ready_at` or `retry_at` holds it
   ready_at timestamptz,                     -- a scheduler gives the run a new dispatch number then; null if none is planned
-  dispatch bigint not null,                 -- the number in the run's one valid message; -1 if a held backfilled run has the turn
+  dispatch bigint,                          -- the number in the run's one valid message; null if it has none
   scheduler bigint,                         -- the member that gave this number
   dispatched_at timestamptz,                -- when the run last got a new number; for its first number, see claimed_at
   audits smallint not null default 0,       -- how often its message was assumed lost
@@ -119,16 +121,17 @@ create table rota.run (
   attempt integer not null default 0,       -- attempts spent, including the running one
   losses smallint not null default 0,       -- workers lost since the claim or redrive
   errors jsonb,                             -- an array, one entry for each failed or interrupted attempt
-  retry_at timestamptz,
+  retry_at timestamptz,                     -- when its retry is due, or its sleep ends
   checkpoint jsonb,                         -- the latest checkpoint of its attempts; if null, the table `run_checkpoint` may have one
   -- What users did to it.
   cancel_requested boolean not null default false,
   cancel_reason text,                       -- who cancelled it, and why
   lineage jsonb,                            -- an array, one entry for each redrive: when, by whom, and the cause of death
   backfill text,                            -- who has backfilled the tick, and why it was missed; null for other runs
+  given_turn_at timestamptz,                -- since when a held backfilled run goes before the next tick of its schedule
   primary key (job_id, scheduled_for),
   constraint run_owned check ((state = 'running') = (owner is not null and fence is not null)),
-  constraint run_retry check ((state = 'retrying') = (retry_at is not null))
+  constraint run_retry check (state = 'sleeping' or (state = 'retrying') = (retry_at is not null))
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02,
         autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0.1);
 -- `not valid`: Postgres checks every write, but has not scanned the rows that an upgraded store already had.
@@ -589,7 +592,8 @@ create table rota.step (                    -- the stored results of a run's ste
   begun_at timestamptz not null,
   ended_at timestamptz,                     -- null while it waits
   result text,                              -- JSON, exactly as the worker has written it
-  until timestamptz,                        -- the end of a wait; 9999-12-01 without a timeout
+  until timestamptz,                        -- the timeout of a wait
+  waits_for text,                           -- 'signal' for a wait without a timeout, which only a signal or its children end
   signals text[],                           -- the signals that end a wait earlier; empty for a sleep
   signal_name text,                         -- the one that has ended it
   checked_at timestamptz not null default clock_timestamp(),  -- once this is older than history is kept, housekeeping checks for the run

@@ -16,7 +16,7 @@ from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.expect import Expected
 from rota.sched.model.filters import escaped
 from rota.sched.model.policy import from_columns
-from rota.sched.model.states import OUTCOMES, SLEEPING, STATES, is_idle, states_that
+from rota.sched.model.states import OUTCOMES, STATES, is_idle, is_pending, states_that
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check, read_only_check
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
@@ -110,14 +110,14 @@ def _paused_runs() -> sa.Select[Any]:
     r, later = t.run.c, t.run.alias().c
     own = dict(r.items()) | {
         "id": r.job_id,
-        "next_run_at": sa.func.coalesce(
-            sa.case((r.waits_for == "turn", t.BEHIND)),
-            sa.func.nullif(sa.func.coalesce(r.retry_at, r.due_at), t.FOREVER),
-            r.scheduled_for,
+        "next_run_at": sa.case(
+            (r.waits_for == "turn", sa.null()),
+            (r.waits_for == "signal", r.scheduled_for),
+            else_=sa.func.coalesce(r.retry_at, r.due_at),
         ),
         "created_at": r.scheduled_for,
         "paused": sa.true(),
-        "held": sa.false(),
+        "waits_for": sa.case((r.waits_for == "turn", "turn")),
         "version": sa.literal(1),
     }
     held_up = later.ended_at.is_(None) & pauses.paused_at("run", later.job_id + "@" + later.scheduled_for).is_not(None)
@@ -128,10 +128,15 @@ def _paused_runs() -> sa.Select[Any]:
 
 
 def _time(kind: RowKind, c: Any) -> Any:
-    """The time that `since` and `until` compare. A sleeping run has the end of its wait in `claimed_at`."""
+    """The time that `since` and `until` compare. For a sleeping run, its latest begin counts."""
     if kind == "run":
-        return sa.case((t.asleep(c), c.begun_at), else_=c.claimed_at)
+        return sa.case((c.state == "sleeping", c.begun_at), else_=c.claimed_at)
     return c.created_at if kind in {"job", "schedule"} else c.ended_at
+
+
+def _by_due_time(c: Any) -> list[Any]:
+    """The order of jobs. Those without a due time come last, although most databases sort null first."""
+    return [sa.case((c.next_run_at.is_(None), 1), else_=0), c.next_run_at, c.waits_for.desc()]
 
 
 def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
@@ -151,10 +156,10 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
         where.append(t.job_is_waiting(c))
     elif which.state is not None:
         held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
-        where.append(t.shown_state(c) == which.state if held is None else held if which.state == "paused" else ~held)
-    order = [c.next_run_at] if jobs else [at.desc(), c.scheduled_for.desc()]
+        where.append(c.state == which.state if held is None else held if which.state == "paused" else ~held)
+    order = _by_due_time(c) if jobs else [at.desc(), c.scheduled_for.desc()]
     if kind == "run":
-        order = [t.asleep(c), c.claimed_at.desc(), c.scheduled_for.desc()]
+        order = [c.state == "sleeping", c.claimed_at.desc(), c.scheduled_for.desc()]
     if jobs and which.order_key is not None:
         order = [sa.select(t.order_place.c.position).where(t.order_place.c.job_id == c.id).scalar_subquery()]
     # All databases agree on the lower case of ASCII.
@@ -273,16 +278,18 @@ def status(store: Base) -> Steps[StatusView]:
     schedulers = [each for each in members if each["kind"] == "scheduler" and each["state"] == "live"]
     for each in members:  # every scheduler claims jobs of all partitions
         each["partitions"] = PARTITIONS if each in schedulers else 0
-    live = sa.select(t.shown_state(r).label("state"), r.begun_at).where(r.ended_at.is_(None)).subquery().c
-    states = sa.select(live.state, sa.func.count(), sa.func.min(live.begun_at)).group_by(live.state)
+    states = sa.select(r.state, sa.func.count(), sa.func.min(r.begun_at)).where(r.ended_at.is_(None)).group_by(r.state)
     runs = {state: (count, oldest) for state, count, oldest in (yield Query(states))}
-    waiting = sa.select(r.queue).where(r.ended_at.is_(None), ~t.asleep(r), r.state.in_(states_that(is_idle))).distinct()
-    due = sa.case((sa.and_(~j.paused, ~j.held, j.next_run_at <= now), 1), else_=0)
+    waiting = sa.select(r.queue).where(r.ended_at.is_(None), r.state.in_(states_that(is_idle))).distinct()
+    due = sa.case((sa.and_(~j.paused, j.waits_for.is_(None), j.next_run_at <= now), 1), else_=0)
     counted = sa.select(j.queue, sa.func.count(), sa.func.sum(sa.case((j.paused, 1), else_=0)), sa.func.sum(due))
     counted = counted.add_columns(sa.func.sum(sa.case((t.job_is_waiting(j), 1), else_=0)))
     jobs = {row[0]: [int(n) for n in row[1:]] for row in (yield Query(counted.group_by(j.queue)))}
     oldest = sa.select(j.queue, sa.func.min(j.next_run_at)).where(~j.paused, j.next_run_at <= now)
-    due_s = {queue: seconds_between(at, now) for queue, at in (yield Query(oldest.where(~j.held).group_by(j.queue)))}
+    due_s = {
+        queue: seconds_between(at, now)
+        for queue, at in (yield Query(oldest.where(j.waits_for.is_(None)).group_by(j.queue)))
+    }
     dead_runs = sa.select(r.queue, sa.func.count(), sa.func.max(r.ended_at)).where(r.state == "dead").group_by(r.queue)
     dead = {queue: (count, latest) for queue, count, latest in (yield Query(dead_runs))}
     name, *others = t.queue.c
@@ -303,7 +310,7 @@ def status(store: Base) -> Steps[StatusView]:
         members=members,
         partitions={"owned": PARTITIONS * bool(schedulers), "unowned": PARTITIONS * (not schedulers)},
         jobs={"scheduled": totals[0], "paused": totals[1] + claimed, "due": totals[2], "estimated": False},
-        runs={state: runs.get(state, (0, None))[0] for state in (*STATES, *runs)},
+        runs={state: runs.get(state, (0, None))[0] for state in STATES},
         dead=sum(count for count, _ in dead.values()),
         queues=queues,
         due_s={queue: seconds for queue, seconds in due_s.items() if queue in going},
@@ -330,7 +337,7 @@ def _add_backlogs(queues: list[Row], due_jobs: Mapping[str, int], now: str) -> S
     """Adds `backlog`, `running` and `reached_at` to the rows of queues."""
     r = t.run.c
     due = (
-        r.state.in_(states_that(is_idle)),
+        r.state.in_(states_that(is_pending)),
         (r.ready_at <= now) | t.PUBLISHED & (sa.func.coalesce(r.retry_at, now) <= now),
     )
     due_runs = dict((yield Query(sa.select(r.queue, sa.func.count()).where(*due).group_by(r.queue))))
@@ -408,13 +415,13 @@ def _shown(
 ) -> Row:
     """A row with the columns of its kind, ready for JSON. `facts` has its columns from other tables, and `overdue` has the overdue jobs by id."""
     stored: Row = row._asdict() | {"policy": from_columns(row)}
-    if stored.get("state") == "retrying" and stored["retry_at"] == stored["claimed_at"]:
-        stored["state"] = SLEEPING
+    stored["dispatch"] = stored.get("dispatch") or 0
     more: Row = {
+        "held": stored.get("waits_for") == "limit",
         **(facts or {}),
         "overdue": (overdue or {}).get(stored.get("id", "")),
         "redrives": len(json.loads(stored.get("lineage") or "[]")),
-        "woken": stored.get("state") == SLEEPING and stored["retry_at"] <= now,
+        "woken": stored.get("state") == "sleeping" and bool(stored["retry_at"]) and stored["retry_at"] <= now,
         "outcome": stored.get("state"),
         "died_at": stored.get("ended_at"),
     }

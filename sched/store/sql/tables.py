@@ -14,11 +14,10 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.model import waits
-from rota.sched.model.backfill import GIVEN_TURN
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits import GATES_LIMIT
 from rota.sched.model.run import Run
-from rota.sched.model.states import SLEEPING, is_admitted, states_that
+from rota.sched.model.states import is_admitted, states_that
 from sqlalchemy.dialects.mysql import LONGTEXT
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.access import Right
@@ -60,7 +59,7 @@ _TYPES = {
         sa.Integer(),
     ),
     **dict.fromkeys(
-        ("catchup", "cancel_requested", "paused", "is_schedule", "held", "regardless", "again", "own"),
+        ("catchup", "cancel_requested", "paused", "is_schedule", "regardless", "again", "own"),
         sa.Boolean(),
     ),
     **dict.fromkeys(("lease_s", "keep_s", "pause_s"), sa.Float()),
@@ -134,24 +133,24 @@ def _except(names: Iterable[str], others: str) -> str:
     return " ".join(name for name in names if name not in others.split())
 
 
-_JOB_REQUIRED = "queue handler args scheduled_for next_run_at created_at is_schedule paused held version"
+_JOB_REQUIRED = "queue handler args scheduled_for created_at is_schedule paused version"
 job = _table(
     "job",
     "id",
     _JOB_REQUIRED,
     f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left zone_data ahead"
-    " members_paused changes needs missed runs",
-    sa.Index("rota_job_due", "queue", "is_schedule", "paused", "held", "next_run_at"),
+    " members_paused changes needs missed runs next_run_at waits_for",
+    sa.Index("rota_job_due", "queue", "is_schedule", "paused", "waits_for", "next_run_at"),
     sa.UniqueConstraint("name", name="rota_job_name"),
-    sa.CheckConstraint(f"needs is null or next_run_at = '{waits.NEEDS}'", "rota_job_waits_for_others"),
+    sa.CheckConstraint("needs is null or next_run_at is null", "rota_job_waits_for_others"),
 )
 """Jobs that have not ended.
 
-`ahead` has the first and the last tick that already ran before the clock was set back. The column `held` is true
-while a schedule waits for one of its runs to end.
+`ahead` has the first and the last tick that already ran before the clock was set back.
+`sched/store/postgres/schema.sql` explains `next_run_at` and `waits_for`.
 """
 
-_RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested"
+_RUN_REQUIRED = "state queue handler args due_at catchup audits attempt losses cancel_requested"
 run = _table(
     "run",
     "job_id scheduled_for",
@@ -220,7 +219,7 @@ step = _table(
     "job_id scheduled_for step_name",
     "number begun_at checked_at",
     "ended_at result until signals signal_name turn after_turn call_of error attempts checkpoint call_id fingerprints "
-    "timed_out",
+    "timed_out waits_for",
     sa.Index("rota_step_checked", "checked_at"),
     sa.Index("rota_step_call", "call_id"),
 )
@@ -308,7 +307,7 @@ PUBLISHED = run.c.ready_at.is_(None) & run.c.waits_for.is_(None)
 HAS_TURN = sa.or_(
     run.c.state.in_(states_that(is_admitted)) & PUBLISHED,
     run.c.begun_at.is_not(None),
-    run.c.dispatch == GIVEN_TURN,
+    run.c.given_turn_at.is_not(None),
 )
 """Whether a backfilled run goes before the next tick of its schedule (`planning.Beside`)."""
 MAY_OVERTAKE = run.c.limits.is_not(None) | run.c.order_key.is_not(None)
@@ -321,23 +320,5 @@ def of_run(table: sa.Table, key: RunKey) -> sa.ColumnElement[bool]:
     return sa.and_(table.c.job_id == key.job_id, table.c.scheduled_for == key.scheduled_for)
 
 
-BEHIND, FOREVER = waits.BEHIND, waits.FOREVER
-
-
-def job_waits_for(what: waits.WaitsFor) -> sa.ColumnElement[bool]:
-    """The condition that a job waits for this, as `waits.waits_for` says."""
-    return sa.and_(job.c.next_run_at == waits.DUE[what])
-
-
 def job_is_waiting(columns: Any) -> sa.ColumnElement[bool]:
-    return sa.and_(columns.next_run_at.in_([waits.DUE[what] for what in waits.WAITING]), ~columns.paused)
-
-
-def asleep(columns: Any) -> sa.ColumnElement[bool]:
-    """The condition for `Run.asleep`."""
-    return sa.and_(columns.state == "retrying", columns.retry_at == columns.claimed_at)
-
-
-def shown_state(columns: Any) -> sa.ColumnElement[str]:
-    """The state of a run in lists."""
-    return sa.case((asleep(columns), SLEEPING), else_=columns.state)
+    return sa.and_(columns.waits_for.in_([*waits.WAITING]), ~columns.paused)

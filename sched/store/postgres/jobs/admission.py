@@ -109,7 +109,7 @@ with x as materialized (
   where limits = any(%(gates)s::text[]) and waits_for is null and ready_at is null and {IDLE}
   order by 1, 2 for update skip locked
 )
-update rota.run r set ready_at = greatest(clock_timestamp(), r.retry_at), dispatch = 0, limits = null from x where {SAME_RUN}
+update rota.run r set ready_at = greatest(clock_timestamp(), r.retry_at), dispatch = null, limits = null from x where {SAME_RUN}
 """
 
 # An admission never pauses a limit. But it can close a breaker, which deletes the pause that has run out.
@@ -128,7 +128,7 @@ select count(*) from (
 # goes before the runs that a backfill has added for past times.
 LOCK_JOBS = f"""
 with locked as materialized (
-  select id from rota.job j where id = any(%(ids)s::uuid[]) and not (held and not paused and {NO_OWN_RUN})
+  select id from rota.job j where id = any(%(ids)s::uuid[]) and (waits_for = 'limit' and not paused and {NO_OWN_RUN}) is not true
   order by id for update skip locked
 )
 select x.id::text from unnest(%(ids)s::uuid[]) x(id)
@@ -165,8 +165,8 @@ next as materialized (
 turn as materialized (
   select place, paused, limits, coalesce({gates("next", "id", "alone", batch=True)} = limits collate "C", false) as starts from next
 )
-update rota.run r set state = 'waiting', waits_for = null, dispatch = case when x.starts then nextval('rota.number') else 0 end,
-  scheduler = %(member)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,
+update rota.run r set state = 'waiting', waits_for = null, dispatch = case when x.starts then nextval('rota.number') end,
+  given_turn_at = null, scheduler = %(member)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,
   ready_at = case when not x.starts then clock_timestamp() end, limits = case when x.starts then r.limits end,
   paced = x.limits = any(%(paced)s::text[])
 from turn x where r.ctid = x.place and {FREE}

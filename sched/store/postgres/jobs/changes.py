@@ -13,7 +13,6 @@ from psycopg.types.json import Jsonb
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.model.policy import stored_field
-from rota.sched.model.waits import DUE
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.pauses import StoredPause, flagged_by
 from rota.sched.store.postgres.ends import cancelled_to_history, ticks_to_history
@@ -26,7 +25,6 @@ from rota.sched.store.postgres.fragments import (
     SAME_JOB,
     SAME_RUN,
     WAKE_CHANNEL,
-    job_waits_for,
     late,
     sleeps_past,
     text_array,
@@ -94,7 +92,7 @@ WITH_RUNS = """
 select x.id::text from unnest(%(ids)s::uuid[]) x(id) cross join lateral (select from rota.run r where r.job_id = x.id limit 1) r
 """
 
-_DUE = f"case when needs is not null or {' or '.join(map(job_waits_for, DUE))} then scheduled_for else next_run_at end"
+_DUE = "coalesce(next_run_at, scheduled_for)"
 CANCEL_JOBS = f"""
 with gone as (delete from rota.job where id = any(%(ids)s::uuid[]) returning *),
 remembered as ({REMEMBER})
@@ -121,9 +119,9 @@ REDEFINE = f"""
 with mended as (delete from rota.pause where kind = 'job' and target = %(id)s::uuid::text and paused_by is null)
 update rota.job j set queue = %(queue)s, args = %(args)s::jsonb, schedule = %(schedule)s, policy = %(policy)s, version = %(version)s,
   json_order = %(json_order)s, request = case when name is not null then %(request)s end, scheduled_for = %(scheduled_for)s,
-  next_run_at = greatest(%(next_run_at)s, case when queue <> %(queue)s then clock_timestamp() end),
-  zone_data = %(zone_data)s, runs = %(runs)s, runs_left = %(runs_left)s, held = false,
-  paused = {pauses.of_job("j", "paused_by")} is not null
+  next_run_at = case when next_run_at is not null then greatest(%(next_run_at)s, case when queue <> %(queue)s then clock_timestamp() end) end,
+  waits_for = nullif(waits_for, 'limit'),
+  zone_data = %(zone_data)s, runs = %(runs)s, runs_left = %(runs_left)s, paused = {pauses.of_job("j", "paused_by")} is not null
 where id = %(id)s
 """
 
@@ -135,8 +133,8 @@ where id = %(id)s
 
 
 EXTRA = f"""
-insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN}, due_at, claimed_at, ready_at, expires_at)
-select id, %(at)s, part, 'waiting', 0, {JOB_TO_RUN}, %(at)s, %(at)s, %(at)s,
+insert into rota.run (job_id, scheduled_for, part, state, {JOB_TO_RUN}, due_at, claimed_at, ready_at, expires_at)
+select id, %(at)s, part, 'waiting', {JOB_TO_RUN}, %(at)s, %(at)s, %(at)s,
   %(at)s + make_interval(secs => (policy ->> 'expires')::float8)
 from rota.job where id = %(id)s
 """
@@ -149,7 +147,7 @@ select {tick("scheduled_for")}, {tick("begun_at")} from rota.run
 where job_id = %(id)s and scheduled_for = any(%(ticks)s::timestamptz[]) and state = 'retrying' order by scheduled_for for update
 """
 HASTEN = """
-update rota.run set dispatch = 0, retry_at = least(retry_at, clock_timestamp()), ready_at = least(ready_at, clock_timestamp())
+update rota.run set dispatch = null, retry_at = least(retry_at, clock_timestamp()), ready_at = least(ready_at, clock_timestamp())
 where job_id = %(id)s and scheduled_for = any(%(ticks)s::timestamptz[])
 """
 
@@ -175,7 +173,7 @@ PAUSE_QUEUE = "update rota.queue set paused = %(paused)s where name = %(id)s"
 # the period in which the run has to begin (`expires`) should count from the resume.
 PAUSE_JOB = """
 update rota.job set paused = %(paused)s, members_paused = null,
-  next_run_at = case when %(paused)s then next_run_at else greatest(next_run_at, clock_timestamp()) end
+  next_run_at = case when %(paused)s or next_run_at is null then next_run_at else greatest(next_run_at, clock_timestamp()) end
 where id = %(id)s
 """
 

@@ -29,7 +29,7 @@ select job_id, part, {JOB_TO_RUN}, scheduled_for, due_at, least(due_at, claimed_
 # Pauses or resumes held runs. With `again`, a run is no longer held, and a scheduler checks its limits again once it is
 # due. `claimed_at` moves to that time, because the search for stuck runs skips old claims (ALIVE in fragments.py).
 WRITE_HELD = """
-update rota.run r set limits = x.limits, dispatch = 0,
+update rota.run r set limits = x.limits, dispatch = null, given_turn_at = null,
   state = case when x.again then 'waiting' else 'held' end, waits_for = case when not x.again then 'pause' end,
   ready_at = case when x.again then greatest(clock_timestamp(), r.due_at) end,
   claimed_at = case when x.again then greatest(clock_timestamp(), r.due_at) else r.claimed_at end
@@ -83,7 +83,7 @@ noted as materialized (
   select left(target, 36)::uuid as job_id from rota.pause
   where kind = 'run' and target = any(array(select target from stopped)) for share skip locked
 )
-update rota.run r set state = 'held', ready_at = null, dispatch = 0, retry_at = null, limits = {_GATES}::text,
+update rota.run r set state = 'held', ready_at = null, dispatch = null, retry_at = null, limits = {_GATES}::text,
   waits_for = case when x.id in (select id from locked union all select job_id from noted) then 'pause' else 'limit' end
 from stopped x where {SAME_RUN} returning r.job_id::text, {tick("r.scheduled_for")}
 """

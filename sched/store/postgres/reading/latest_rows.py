@@ -42,7 +42,11 @@ def latest(kind: RowKind, which: Filter) -> str:
     if kind == "job":
         return f"{rows('job', 'id', _LAST_ID)} job"
     if kind == "schedule":
-        states = ("not paused and not held", "not paused and held", "paused")  # each has an index
+        states = (
+            "not paused and waits_for is null",
+            "not paused and waits_for = 'limit'",
+            "paused",
+        )  # each has an index
         branches = (
             f"(select * from rota.job where schedule is not null and {state} limit {RECENT})" for state in states
         )
@@ -51,9 +55,11 @@ def latest(kind: RowKind, which: Filter) -> str:
         held = f"(select * from rota.run where {HELD} limit {RECENT})"
         waiting = (
             f"(select * from rota.run where waits_for = '{what}' order by ready_at limit {RECENT})"
-            for what in ("turn", "pause")
+            for what in ("turn", "time", "signal", "pause")
         )
-        split = "now()" if which.until is None else "least(now(), %(until)s)"  # sleeping runs lie above it
+        split = (
+            "now()" if which.until is None else "least(now(), %(until)s)"
+        )  # the rate of a redrive puts runs above it
         others = (
             f"(select * from rota.run where waits_for is null and claimed_at {side} {split} order by claimed_at desc limit {RECENT})"
             for side in ("<=", ">")

@@ -14,7 +14,8 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.attempts import NO_RESULT
-from rota.sched.model.states import SLEEPING, STATES
+from rota.sched.model.states import STATES
+from rota.sched.model.waits import WAITING
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.limits.find_turns import held_queues
@@ -24,16 +25,12 @@ from rota.sched.store.postgres.create_history_days import ATTACHED, DAY, TABLES
 from rota.sched.store.postgres.filters import ASKS, ERROR_TEXTS, ERRORS, conditions, parameters
 from rota.sched.store.postgres.fragments import (
     ALIVE,
-    BEHIND,
     CANCELLED_FOR,
-    FOREVER,
     HELD,
     JOB_TO_RUN,
     LAST_ACTIVE,
-    SHOWN_STATE,
     array,
     brief,
-    job_is_waiting,
     quoted,
     tick,
     whole_policy,
@@ -86,7 +83,7 @@ class _List(NamedTuple):
 _JOBS = _List(
     "rota.job",
     at="created_at",
-    order="next_run_at",
+    order="next_run_at, waits_for desc",
     key="id",
     paged=("id",),
     state="case when paused or queue in (select name from rota.queue where queue.paused) then 'paused' else 'scheduled' end",
@@ -96,11 +93,11 @@ _LINE = "(select job.*, position from (select job_id, position from rota.order_p
 _HAS_NO_JOB = "(select true from rota.job j where j.id = run.job_id) is null"
 _WITH_PAUSED_RUNS = f"""(
   select id, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, paused,
-    held, version, name, schedule, runs_left, changes, needs from {{jobs}}
+    waits_for, version, name, schedule, runs_left, changes, needs from {{jobs}}
   union all (select distinct on (job_id) job_id, {JOB_TO_RUN}, scheduled_for,
-    coalesce(case when run.waits_for = 'turn' then {BEHIND} end, nullif(coalesce(retry_at, due_at), {FOREVER}), scheduled_for),
+    case run.waits_for when 'turn' then null when 'signal' then scheduled_for else coalesce(retry_at, due_at) end,
     scheduled_for, true,
-    false, 1, null::text, null::jsonb, null::int, null::jsonb, null::text
+    case when run.waits_for = 'turn' then 'turn' end, 1, null::text, null::jsonb, null::int, null::jsonb, null::text
   from {pauses.PAUSED_RUNS} where p.kind = 'run' and {_HAS_NO_JOB}
   order by job_id desc, scheduled_for desc)) job"""
 """The table of jobs, and a row for each job that has left it and whose run is paused."""
@@ -115,8 +112,8 @@ LISTS = {
     "run": _List(
         "rota.run",
         at=LAST_ACTIVE,
-        order="claimed_at > now(), claimed_at desc, scheduled_for desc",
-        state=SHOWN_STATE,
+        order="state = 'sleeping' or claimed_at > now(), claimed_at desc, scheduled_for desc",
+        state="state",
         errors=ERROR_TEXTS,
     ),
     "dead": _List("rota.dead", at="died_at", order="died_at desc"),
@@ -131,11 +128,12 @@ LISTS = {
 
 _EXPRESSIONS = {
     "id": "id::text",
-    "state": SHOWN_STATE,
+    "dispatch": "coalesce(dispatch, 0)",
     "job_id": "job_id::text",
     "scheduled_for": tick("scheduled_for"),
     "unknown_since": tick("unknown_since"),
     "queue_paused": "coalesce((select q.paused from rota.queue q where q.name = x.queue), false)",
+    "held": "waits_for is not distinct from 'limit'",
     "changes": "coalesce(changes, '[]')",
     "overdue": OVERDUE_JOB,
     "cancel_reason": f"coalesce(cancel_reason, {CANCELLED_FOR.format('x')})",
@@ -143,7 +141,7 @@ _EXPRESSIONS = {
     "progress": "(select report from rota.run_progress p where p.fence = x.fence)",
     "checkpoint_order": """case when checkpoint is not null then
         (select c.json_order from rota.run_checkpoint c where c.job_id = x.job_id and c.scheduled_for = x.scheduled_for) end""",
-    "woken": f"({SHOWN_STATE}) = 'sleeping' and retry_at <= clock_timestamp()",
+    "woken": "state = 'sleeping' and (retry_at <= clock_timestamp()) is true",
     "late_result": f"case when result = '{NO_RESULT}' then 'lost' end",
     "redrives": "case jsonb_typeof(lineage) when 'array' then jsonb_array_length(lineage) else 0 end",
 }
@@ -168,12 +166,14 @@ where kind = 'worker' and (state = 'live' or ended_at >= clock_timestamp() - mak
 
 
 def _jobs(rest: str) -> str:
-    """SQL for jobs that are not paused, by lane. `rest` limits the rows that are read in each lane.
+    """SQL for jobs that wait only for their time, by lane. `rest` limits the rows that are read in each lane.
 
     One-off jobs are read from the low watermark on. Schedules are read once per queue, with partition 0.
     """
     once = "j.part = lane.part and j.queue = lane.queue and j.schedule is null and not j.paused and j.next_run_at >= lane.low"
-    schedules = "lane.part = 0 and j.queue = lane.queue and j.schedule is not null and not (j.paused or j.held)"
+    schedules = (
+        "lane.part = 0 and j.queue = lane.queue and j.schedule is not null and not j.paused and j.waits_for is null"
+    )
     branches = (f"(select j.next_run_at from rota.job j where {where} {rest})" for where in (once, schedules))
     return f"""unnest(%(parts)s::smallint[], %(queues)s::text[], %(lows)s::timestamptz[]) lane(part, queue, low)
   cross join lateral ({" union all ".join(branches)}) due"""
@@ -185,17 +185,19 @@ select lane.queue, round(extract(epoch from clock_timestamp() - min(due.next_run
 from {_jobs(f"{_DUE} limit 1")} group by lane.queue
 """
 STATUS_DUE = f"select count(*)::int from (select from {_jobs(f'{_DUE} limit %(each)s')} limit %(each)s) x"
-_WAITING = f"and {job_is_waiting('j')} limit %(each)s"
-STATUS_WAITING = f"select count(*)::int from (select from {_jobs(_WAITING)} limit %(each)s) x"
+_WAITING = f"waits_for in ({', '.join(map(repr, WAITING))}) and not paused"
 STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each)s')} limit %(each)s) x"
-_RUN = f"{SHOWN_STATE} as state, queue, begun_at, {REACHED} as reached, coalesce(ready_at, retry_at) as at, waits_for"
+_RUN = f"state, queue, begun_at, {REACHED} as reached, coalesce(ready_at, retry_at) as at, waits_for"
 STATUS_RUNS = f"""
 select state, queue, count(*)::int, round(extract(epoch from clock_timestamp() - min(begun_at))::numeric, 3)::float8,
-  bool_or(claimed or state <> '{SLEEPING}'), count(*) filter (where coalesce(at <= (select clock_timestamp()), waits_for is null))::int,
+  bool_or(claimed or state <> 'sleeping'), count(*) filter (where coalesce(at <= (select clock_timestamp()), waits_for is null))::int,
   {tick("max(reached)")}
 from (
   select {_RUN}, true as claimed from rota.run where {ALIVE}
   union all select {_RUN}, true from rota.run where waits_for = 'turn'
+  union all select {_RUN}, true from rota.run where waits_for = 'time' and ready_at <= now()
+  union all (select {_RUN}, false from rota.run where waits_for = 'time' and ready_at > now() order by ready_at limit {COUNTED_ASLEEP + 1})
+  union all (select {_RUN}, false from rota.run where waits_for = 'signal' limit {COUNTED_ASLEEP + 1})
   union all (select {_RUN}, false from rota.run
     where claimed_at > (select clock_timestamp()) and waits_for is null order by claimed_at limit {COUNTED_ASLEEP + 1})) r
 group by state, queue
@@ -314,8 +316,8 @@ def status(store: Base) -> Steps[StatusView]:
     limited, paused = (yield from _count("run", HELD)), (yield from _count("run", "waits_for = 'pause'"))
     held = _Total(limited.n + paused.n, limited.estimated or paused.estimated)
     runs["held"] = held.n
-    if many_asleep := runs[SLEEPING] > COUNTED_ASLEEP:
-        runs[SLEEPING] += max(0, (yield from _estimate("run")) - runs.total())
+    if many_asleep := runs["sleeping"] > COUNTED_ASLEEP:
+        runs["sleeping"] += max(0, (yield from _estimate("run")) - runs.total())
     queues = yield from _read(_QUEUE, QUEUES, {"counted": COUNTED_DEAD})
     deaths = [death for queue in queues if (death := queue.pop("last_death"))]
     walk = _Walk(owners, {member: stats.get("seen", {}) for member, stats in live.items()})
@@ -329,7 +331,7 @@ def status(store: Base) -> Steps[StatusView]:
         )
     going = {queue["name"] for queue in queues if not queue["paused"]}
     jobs, estimated = yield from _count_jobs(walk, [queue["name"] for queue in queues], due.values())
-    waiting = yield from _in_lanes(STATUS_WAITING, walk, [queue["name"] for queue in queues])
+    waiting = yield from _count("job", _WAITING)
     dead = yield from _count("dead")
     days = yield from past_days()
     clashes = yield from store.clashes_now()
@@ -446,7 +448,7 @@ def _tests(of: _List, which: Filter) -> str:
     """The conditions of a filter."""
     own = {"state": f"{of.state} = %(state)s", "tick": "scheduled_for = %(tick)s"}
     if of.key == "id" and which.state == "waiting":
-        own["state"] = f"{job_is_waiting()} and not paused"
+        own["state"] = _WAITING
     tests = [test for name, test in own.items() if getattr(which, name) is not None]
     tests += [ASKS] if which.asks else []
     return " and ".join([*conditions(which, of.at, of.key, of.errors), *tests]) or "true"
@@ -512,9 +514,12 @@ def _due_jobs(walk: _Walk, queues: Sequence[str]) -> Steps[dict[str, _Total]]:
 
 def _count_jobs(walk: _Walk, queues: Sequence[str], due: Collection[_Total]) -> Steps[tuple[dict[str, int], list[str]]]:
     """The numbers of scheduled, paused and due jobs, and the names of the estimated ones."""
-    paused, held = (yield from _count("job", "paused")), (yield from _count("job", "held and not paused"))
-    ((waiting,),) = yield Query(STATUS_SCHEDULED, {**walk.lanes(queues), "each": COUNTED + 1})
-    scheduled = yield from _total("job", waiting + paused.n + held.n)
+    paused, waiting = (
+        (yield from _count("job", "paused")),
+        (yield from _count("job", "waits_for is not null and not paused")),
+    )
+    ((timed,),) = yield Query(STATUS_SCHEDULED, {**walk.lanes(queues), "each": COUNTED + 1})
+    scheduled = yield from _total("job", timed + paused.n + waiting.n)
     claimed = yield from _total("pause", (yield Query(STATUS_PAUSED))[0][0])
     paused = _Total(paused.n + claimed.n, paused.estimated or claimed.estimated)
     all_due = _Total(sum(each.n for each in due), any(each.estimated for each in due))
@@ -523,9 +528,8 @@ def _count_jobs(walk: _Walk, queues: Sequence[str], due: Collection[_Total]) -> 
     return {name: total.n for name, total in totals.items()}, estimated
 
 
-def _in_lanes(count: str, walk: _Walk, queues: Sequence[str], most: int | None = None) -> Steps[_Total]:
-    """The result of a statement that counts jobs by lane, or an estimate if there are more than `most`, by default COUNTED."""
-    most = most or COUNTED
+def _in_lanes(count: str, walk: _Walk, queues: Sequence[str], most: int) -> Steps[_Total]:
+    """The result of a statement that counts jobs by lane, or an estimate if there are more than `most`."""
     ((n,),) = yield Query(count, {**walk.lanes(queues), "each": most + 1})
     if n > most:  # extrapolate from partition 1: ids spread evenly, and it has no schedules
         ((sample,),) = yield Query(count, {**walk.lanes(queues, parts=[1]), "each": 10 * most})
