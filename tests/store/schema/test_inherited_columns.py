@@ -21,7 +21,7 @@ from rota.sched.timing.schedule import after, every
 from tests.store.stores import on_every_store
 
 REMEDY = "add the column to INHERITED in sched/model/job.py, and to every table: docs/contributing/changes.md"
-NOT_COPIED = {"scheduled_for", "part", "missed", "paused_by", "paused_reason", "paused_at"}
+NOT_COPIED = {"scheduled_for", "part", "missed", "waits_for", "paused_by", "paused_reason", "paused_at"}
 """Jobs and runs both have these columns, but each run has values of its own."""
 TIED = Policy(timeout=7.0, app="shop", dead="a run", meta={"needs": "nothing"})
 
