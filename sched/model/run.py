@@ -89,8 +89,6 @@ class Run(NamedTuple):
     limits: the limits that the run has to pass (`rota.sched.model.limits.gates`).
     backfill: who has backfilled the tick, and why it was missed.
     given_turn_at: since when a held backfilled run goes before the next tick of its schedule (`planning.Beside`).
-    paused_by, paused_reason, paused_at: the pause of a run whose job has no row to record it. A job that runs once
-        loses its row when a scheduler claims it.
     app: the app whose code declares the run's schedule.
     predecessor: the job that this run's job has replaced, and for whose end the run waits.
     reported_death, reported_handler: for an `on_dead` job and its descendants, the run that died, and its handler.
@@ -133,9 +131,6 @@ class Run(NamedTuple):
     result: str | None = None
     limits: str | None = None
     backfill: str | None = None
-    paused_by: str | None = None
-    paused_reason: str | None = None
-    paused_at: str | None = None
     app: str | None = None
     predecessor: str | None = None
     reported_death: str | None = None
@@ -204,9 +199,9 @@ class Run(NamedTuple):
             fence=None, owner=None, retry_at=None, ready_at=None, claimed_at=claimed_at, given_turn_at=None
         )
 
-    def held(self, limits: str) -> Run:
-        """The run waits until its limits have room."""
-        run = self._replace(state="held", waits_for="limit", limits=limits, claimed_at=self._next_claim)
+    def held(self, limits: str, waits_for: WaitsFor = "limit") -> Run:
+        """The run waits until its limits have room, or for the end of a pause."""
+        run = self._replace(state="held", waits_for=waits_for, limits=limits, claimed_at=self._next_claim)
         return run._replace(dispatch=None, fence=None, owner=None, retry_at=None, ready_at=None, given_turn_at=None)
 
     def withdrawn(self, now: str) -> Run:

@@ -7,12 +7,7 @@ The stores keep that in the column `waits_for` of `job` and `run`. It is null if
 from collections.abc import Mapping
 from typing import Any, Literal, cast
 
-NEVER = "9999-12-31T00:00:00.000000Z"
-"""The end of a limit's pause that lasts until a resume."""
-NO_QUEUE = ""
-"""The queue in the `limits` of a run that the pause of its job holds (`limits/held.py`)."""
-
-WaitsFor = Literal["time", "limit", "jobs", "turn", "signal", "nothing"]
+WaitsFor = Literal["time", "limit", "jobs", "turn", "signal", "pause", "nothing"]
 """The kinds of things for which a job or run can wait. A job of any kind can also be paused.
 
 time: its due time, its retry, or the timeout of its wait. A signal or a child may end such a wait earlier.
@@ -20,7 +15,8 @@ limit: room in a limit, or the end of an earlier run that it must not overlap.
 jobs: the end of the jobs that it `needs`.
 turn: the end of the earlier jobs of its order key.
 signal: a signal or the end of a child, without a timeout.
-nothing: it is running, or on its way to a worker, or a due run that the pause of its job holds.
+pause: the resume of its job. Only a run that would start otherwise waits for that.
+nothing: it is running, or on its way to a worker.
 """
 AWAITED: dict[WaitsFor, str] = {"jobs": "other jobs", "turn": "its turn"}
 """The kinds in which a job has no due time, with their words, as in `waits for its turn`."""
@@ -33,14 +29,14 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
     if "next_run_at" in row:
         # During a pause, no scheduler checks whether the run for which a schedule waits has ended.
         return "time" if row["held"] and row["paused"] else row["waits_for"] or "time"
-    if (stored := row.get("waits_for")) in {"turn", "signal"}:
+    if (stored := row.get("waits_for")) in {"turn", "signal", "pause"}:
         return cast("WaitsFor", stored)
     if row.get("state") in {"sleeping", "retrying"}:
         return "time"
     # No scheduler has published it since its redrive or backfill, whose rate may delay it.
     if row.get("state") == "waiting" and row.get("ready_at") and (row.get("lineage") or row.get("backfill")):
         return "time"
-    return "limit" if row.get("state") == "held" and NO_QUEUE not in (row.get("limits") or ())[:1] else "nothing"
+    return "limit" if row.get("state") == "held" else "nothing"
 
 
 def is_unpublished(run: Mapping[str, Any]) -> bool:

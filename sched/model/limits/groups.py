@@ -22,6 +22,7 @@ class HeldGroup(NamedTuple):
     since: when the first of them was due.
     begun: they must not overlap, and one of them has begun, and so goes first. Finding it takes a sort of all.
     costs: the costs of the first of them, if one of their limits has a cost (`cost.py`).
+    paused: they wait for the resume of their jobs. Only `Store.held_groups` returns such groups.
     """
 
     limits: str
@@ -29,6 +30,7 @@ class HeldGroup(NamedTuple):
     since: str
     begun: bool = False
     costs: tuple[float, ...] = ()
+    paused: bool = False
 
     @property
     def queue(self) -> str:

@@ -1,8 +1,7 @@
 """Pauses and resumes runs that wait for a limit (held runs). Pure.
 
-The column `limits` of a held run is a JSON list that begins with its queue, and schedulers admit only the runs of
-queues that they serve. A pause replaces that queue by NO_QUEUE. So the run stays held, and keeps its place among the
-runs that wait for the same limits.
+Schedulers admit only the held runs whose `waits_for` is "limit". A pause changes it to "pause". So the run stays held,
+and keeps its place among the runs that wait for the same limits.
 """
 
 import json
@@ -10,11 +9,6 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from rota.sched.model.limits.gates import JOB
-from rota.sched.model.waits import NO_QUEUE as NO_QUEUE  # noqa: PLC0414
-
-PAUSED_PREFIX = f'["{NO_QUEUE}",'
-"""The limits of a paused run begin with this text."""
-
 
 AHEAD_SECONDS = 1.0
 """A worker starts a run within this time after the store has begun it, or hands it back. A pause waits for that."""
@@ -24,21 +18,12 @@ class HeldRun(NamedTuple):
     """The columns of a held run that a pause changes.
 
     limits: JSON text.
-    by, at, reason: who paused the run, when and why. Set only if its job has no row to record that.
     again: the run returns to the schedulers, and has to pass its limits again.
     """
 
     tick: str
     limits: str
-    by: str | None = None
-    at: str | None = None
-    reason: str | None = None
     again: bool = False
-
-
-def with_queue(limits: list[Any], queue: str) -> str:
-    """The limits of a run with another queue, as JSON text."""
-    return json.dumps([queue, *limits[1:]], ensure_ascii=False)
 
 
 def due_since(run: Mapping[str, Any]) -> str | None:
@@ -48,7 +33,7 @@ def due_since(run: Mapping[str, Any]) -> str | None:
 
 def is_paused(run: Mapping[str, Any]) -> bool:
     """Whether the row of a live run is paused."""
-    return bool(run["state"] == "held" and run["limits"] and run["limits"][0] == NO_QUEUE)
+    return run.get("waits_for") == "pause"
 
 
 def waits_for_resume(run: Mapping[str, Any]) -> bool:
@@ -72,13 +57,10 @@ def pauses_at_once(run: Mapping[str, Any]) -> bool:
     return run["state"] == "waiting" and not (run["begun_at"] or run["backfill"] or run["lineage"])
 
 
-def paused(run: Mapping[str, Any], by: str | None = None, at: str | None = None, reason: str | None = None) -> HeldRun:
-    """Returns the columns that pause a run. A held run needs a gate, so one without limits gets that of its own job.
-
-    Pass `by`, `at` and `reason` only if its job has no row to record them.
-    """
+def paused(run: Mapping[str, Any]) -> HeldRun:
+    """Returns the columns that pause a run. A held run needs a gate, so one without limits gets that of its own job."""
     limits = run["limits"] or [run["queue"], [JOB + run["job_id"], ""]]
-    return HeldRun(run["scheduled_for"], with_queue(limits, NO_QUEUE), by, at, reason)
+    return HeldRun(run["scheduled_for"], json.dumps(limits, ensure_ascii=False))
 
 
 def resumed(run: Mapping[str, Any]) -> HeldRun:
@@ -87,7 +69,7 @@ def resumed(run: Mapping[str, Any]) -> HeldRun:
     The run has to pass its limits again, because its stored limits may be outdated: changes of limits skip paused runs,
     and an update of the job can change its keys.
     """
-    return HeldRun(run["scheduled_for"], with_queue(run["limits"], run["queue"]), again=True)
+    return HeldRun(run["scheduled_for"], json.dumps(run["limits"], ensure_ascii=False), again=True)
 
 
 def is_untouched(run: Mapping[str, Any]) -> bool:

@@ -137,7 +137,7 @@ def state_that(belongs: Callable[[State], bool]) -> str:
 IDLE, PENDING = state_that(is_idle), state_that(is_pending)
 
 HELD = "waits_for = 'limit'"
-"""SQL that is true if a run is held. It is the condition of the index run_held."""
+"""SQL that is true if a limit holds a run. It is the condition of the index run_held."""
 
 
 CANCELLED_FOR = (

@@ -30,16 +30,16 @@ _ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id, ~t.BACKFIL
 FREE_SCHEDULES = sa.select(t.job).where(_j.is_schedule, _j.waits_for == "limit", ~_j.paused, ~_ALIVE)
 """Schedules that have waited for their runs to end, and can continue. A backfilled run counts only if it has the turn."""
 
-_HELD = sa.select(*t.RUN).where(_r.state == "held").order_by(_r.due_at).with_for_update(skip_locked=True)
+_HELD = sa.select(*t.RUN).where(_r.waits_for == "limit").order_by(_r.due_at).with_for_update(skip_locked=True)
 _PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), t.PUBLISHED)
 _COUNTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
 _SLOTS = _COUNTS.where(_r.limits.is_not(None), _PUBLISHED)
-_GROUPS = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).where(_r.state == "held").group_by(_r.limits)
-_GROUPS_IN = _GROUPS.where(_r.limits.in_(KEYS))
-_ANY_HELD = sa.select(_r.state).where(_r.state == "held").limit(1)
+_GROUPS = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).group_by(_r.limits)
+_GROUPS_IN = _GROUPS.where(_r.waits_for == "limit", _r.limits.in_(KEYS))
+_ANY_HELD = sa.select(_r.waits_for).where(_r.waits_for == "limit").limit(1)
 _ROWS = 200
 """`held_between` reads this many index entries at a time, and then jumps to the next group."""
-_BETWEEN = sa.select(_r.limits).where(_r.state == "held", _r.limits > sa.bindparam("low"))
+_BETWEEN = sa.select(_r.limits).where(_r.waits_for == "limit", _r.limits > sa.bindparam("low"))
 _BETWEEN = _BETWEEN.where(_r.limits < sa.bindparam("high")).order_by(_r.limits).limit(_ROWS)
 _PROBES = _HELD.order_by(None).order_by(sa.func.coalesce(_r.begun_at, ""), _r.due_at)
 _IN_TURN = _HELD.order_by(None).order_by(_r.begun_at.is_(None), _r.due_at)
@@ -56,7 +56,7 @@ def free_jobs(store: Base, ids: Sequence[str]) -> Steps[set[str]]:
         job_id for (job_id,) in (yield Query(jobs.with_for_update(skip_locked=True)))
     }
     under_way = _r.state.in_(states_that(is_under_way)) | (_r.ended_at.is_(None) & _r.begun_at.is_not(None))
-    of_jobs = sa.select(_r.job_id, sa.case((_r.state == "held", _r.limits))).where(_r.job_id.in_(ids))
+    of_jobs = sa.select(_r.job_id, sa.case((_r.waits_for == "limit", _r.limits))).where(_r.job_id.in_(ids))
     busy = yield Query(of_jobs.where(sa.or_(_PUBLISHED, under_way)))
     # The attempt of a replaced job may have ended before the replacement was committed.
     if replaced := (yield from replacements({job for job, _ in busy})):
@@ -68,12 +68,16 @@ def free_jobs(store: Base, ids: Sequence[str]) -> Steps[set[str]]:
 
 
 def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
-    held = sa.select(sa.func.count()).where(_r.state == "held", _r.limits == limits, _r.due_at < due_at)
+    held = sa.select(sa.func.count()).where(_r.waits_for == "limit", _r.limits == limits, _r.due_at < due_at)
     return min(most, (yield Query(held))[0][0])
 
 
 def held_groups(most: int) -> Steps[list[HeldGroup]]:
-    return [HeldGroup(limits, min(most, held), since) for limits, held, since in (yield Query(_GROUPS))]
+    found = []
+    for what in ("limit", "pause"):
+        rows = yield Query(_GROUPS.where(_r.waits_for == what))
+        found += [HeldGroup(limits, min(most, held), since, paused=what == "pause") for limits, held, since in rows]
+    return found
 
 
 def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
@@ -97,7 +101,7 @@ def cost_arguments(gates: Sequence[str], most: int | None) -> Steps[list[tuple[s
         return (yield from in_portions(runs.where(_PUBLISHED, _r.state != "running", _r.limits.in_(KEYS)), gates))
     found = []
     for each in gates:
-        found += yield Query(runs.where(_r.state == "held", _r.limits == each).order_by(_r.due_at).limit(most))
+        found += yield Query(runs.where(_r.waits_for == "limit", _r.limits == each).order_by(_r.due_at).limit(most))
     return found
 
 

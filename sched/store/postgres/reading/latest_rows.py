@@ -55,7 +55,7 @@ def latest(kind: RowKind, which: Filter) -> str:
         held = f"(select * from rota.run where {HELD} limit {RECENT})"
         waiting = (
             f"(select * from rota.run where waits_for = '{what}' order by ready_at limit {RECENT})"
-            for what in ("turn", "time", "signal")
+            for what in ("turn", "time", "signal", "pause")
         )
         split = (
             "now()" if which.until is None else "least(now(), %(until)s)"

@@ -23,7 +23,6 @@ from rota.sched.store.postgres.fragments import (
     ALIVE,
     DEATH,
     EXPIRED,
-    HELD,
     IDLE,
     PENDING,
     SAME_RUN,
@@ -142,7 +141,7 @@ alive as materialized (
   where r.{ALIVE}
   union all
   select job_id, scheduled_for, dispatch, fence, losses, cancel_requested, 'expire' from rota.run
-  where {HELD} and expires_at <= clock_timestamp()
+  where waits_for in ('limit', 'pause') and expires_at <= clock_timestamp()
 )
 select job_id::text, scheduled_for, dispatch, fence, why, losses, cancel_requested
 from alive where why is not null order by alive.job_id, scheduled_for limit {PORTION}
