@@ -160,7 +160,8 @@ def test_a_cancel_in_the_middle_lets_no_job_overtake(house: House) -> None:
     house.cancel(line.ids[2])
     house.cancel(line.ids[1], running=True)
     assert (line.begin(), line.after(1, "cancelled")) == ([], [3])
-    assert house.shown(line.ids[2]).history[0]["due_at"] < "9999"
+    (cancelled,) = house.shown(line.ids[2]).history
+    assert cancelled["due_at"] == cancelled["scheduled_for"]
 
 
 def test_expires_counts_from_the_turn_and_an_expired_job_lets_the_next_one_go(house: House) -> None:
