@@ -256,8 +256,8 @@ MUTATIONS = (
         (
             Edit(
                 SCHEDULING,
-                "else 0 end, scheduler = %(member)s, fence",
-                "else 0 end, fence",
+                "end, scheduler = %(member)s, fence",
+                "end, fence",
             ),
         ),
         (CONFORMANCE + "test_a_redispatched_run_is_adopted_from_its_latest_scheduler",),
