@@ -71,7 +71,7 @@ SHARED_ROWS = 50
 WARM_UP = 100
 """The number of jobs or calls before the clock starts. They open connections and prepare statements."""
 EMPTY_TABLES = f"""
-truncate rota.job, rota.run, rota.history, rota.dead, rota.limits, rota.handler, rota.order_line, rota.order_place;
+truncate rota.job, rota.run, rota.history, rota.dead, rota.limits, rota.pause, rota.handler, rota.order_line, rota.order_place;
 drop table if exists effect, shared, bare_job, bare_run, bare_history;
 create table effect (n int check (n >= 0));
 create table shared (id int primary key, total int not null default 0);
@@ -101,8 +101,8 @@ from rota.job, (select gen_random_uuid() as id from generate_series(2, %s)) x
 COPY_BEHIND = f"""
 with x as materialized (select encode(int8send(0) || int8send(n), 'hex')::uuid as id, n from generate_series(2::bigint, %s) n),
 places as (insert into rota.order_place select id, 'blocked', (n + 1) * {GAP}, false from x)
-insert into rota.job (id, part, queue, handler, args, scheduled_for, next_run_at, created_at, order_key)
-select x.id, n & 63, queue, handler, args, scheduled_for, next_run_at, created_at, order_key from rota.job, x
+insert into rota.job (id, part, queue, handler, args, scheduled_for, waits_for, created_at, order_key)
+select x.id, n & 63, queue, handler, args, scheduled_for, waits_for, created_at, order_key from rota.job, x
 """
 ANY_IN_LINE = "select exists (select from rota.order_place where order_key < 'blocked')"
 SPAN = "select count(*), extract(epoch from max(ended_at) - min(claimed_at))::float8 from rota.history"

@@ -59,6 +59,8 @@ class Statements(Protocol):
 
         The job is no longer paused if a scheduler had paused it. If its queue changes, its due time becomes now at the
         earliest. Schedulers read each queue forward by due time, and could miss a job that appears behind them.
+
+        A job without a due time gets none. A schedule no longer waits for the end of its run.
         """
 
     def settle_ticks(self, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
@@ -80,7 +82,10 @@ class Statements(Protocol):
         """Locks a queue or job. Returns the store's time, and whether it is paused. None if it does not exist."""
 
     def write_pause(self, name: str, state: Paused, *, queue: bool) -> Steps[None]:
-        """Pauses or resumes a queue or job. A resumed job is due now at the earliest."""
+        """Pauses or resumes a queue or job. A resumed job is due now at the earliest.
+
+        For a queue, it only sets the flag. `write_limits` has stored the pause before, as that of the limit `queue:NAME`.
+        """
 
     def unsubmittable(self, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]:
         """Finds the jobs (user, handler, queue, tenant) that AMQP users may not submit, or whose queue is unknown. Returns the reasons by index."""
@@ -148,7 +153,7 @@ class Statements(Protocol):
         """
 
     def held_groups(self, most: int) -> Steps[list[HeldGroup]]:
-        """All groups of held runs, each counted up to `most`."""
+        """All groups of held runs, each counted up to `most`. Only this statement also finds those that a pause holds."""
 
     def ahead(self, limits: str, due_at: str, most: int) -> Steps[int]:
         """The number of held runs with the same limits that were due before this time, up to `most`."""
@@ -288,7 +293,7 @@ class Statements(Protocol):
     def submit(
         self, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
     ) -> Transaction[list[JobRef | Refused]]:
-        """Stores jobs, as in `Requests`. A waiter gets a due time in the year 9999, so that it does not run yet."""
+        """Stores jobs, as in `Requests`. A waiter gets no due time, so that it does not run yet."""
 
     def with_edges(self, waiters: Sequence[str]) -> Steps[set[str]]:
         """The jobs among `waiters` that already have edges to members."""
@@ -582,7 +587,7 @@ class Statements(Protocol):
         """Turns a locked run into a one-off job with the same id, tick and due time."""
 
     def write_held(self, job_id: str, runs: Sequence[HeldRun]) -> Steps[None]:
-        """Changes locked runs that are held."""
+        """Makes locked runs wait for the resume of their job, or hands them back to the schedulers (`again`)."""
 
     def note_pause(self, job_id: str, who: tuple[str, str, str | None] | None) -> Steps[bool]:
         """Records a pause on the live runs of a job that no longer has a row in `job`. Returns whether any run changed.

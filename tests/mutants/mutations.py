@@ -256,8 +256,8 @@ MUTATIONS = (
         (
             Edit(
                 SCHEDULING,
-                "else 0 end, scheduler = %(member)s, fence",
-                "else 0 end, fence",
+                "end, scheduler = %(member)s, fence",
+                "end, fence",
             ),
         ),
         (CONFORMANCE + "test_a_redispatched_run_is_adopted_from_its_latest_scheduler",),
@@ -277,11 +277,7 @@ MUTATIONS = (
     Mutation(
         "ready-is-not-cleared",
         6,
-        (
-            Edit(
-                SCHEDULING, "ready_at = case when x.limits is not null then {HELD} end, dispatched_at", "dispatched_at"
-            ),
-        ),
+        (Edit(SCHEDULING, "retry_at = null, ready_at = null, waits_for", "retry_at = null, waits_for"),),
         (CONFORMANCE + "test_ready_runs_get_a_new_dispatch_number",),
     ),
     # Rule 8: dead letters.
@@ -621,7 +617,7 @@ MUTATIONS = (
     Mutation(
         "published-runs-ignore-a-new-limit",
         0,
-        (Edit(LIMITS, "r.dispatch <> 0) and (exists (", "true) and false and (exists ("),),
+        (Edit(LIMITS, "r.dispatch is not null) and (exists (", "true) and false and (exists ("),),
         (CONFORMANCE + "test_a_new_limit_applies_to_runs_that_are_already_published",),
     ),
     Mutation(
@@ -814,7 +810,7 @@ MUTATIONS = (
         (
             Edit(
                 SCHEDULING,
-                "update rota.member m set wakes_at = case when %(asleep)s then {HELD} end",
+                "update rota.member m set wakes_at = case when %(asleep)s then timestamptz 'infinity' end",
                 "update rota.member m set wakes_at = null",
             ),
         ),
@@ -919,7 +915,7 @@ MUTATIONS = (
     Mutation(
         "a-lost-run-keeps-its-message-under-a-limit",
         0,
-        (Edit(LIMITS, "(r.ready_at is null or r.dispatch <> 0)", "r.ready_at is null"),),
+        (Edit(LIMITS, "(r.ready_at is null or r.dispatch is not null)", "r.ready_at is null"),),
         (CONFORMANCE + "test_the_message_of_a_lost_worker_does_not_begin_a_run_past_its_limit",),
     ),
     # Faults where features meet. The state machine has to find each of them with its fixed seeds.
@@ -1599,7 +1595,7 @@ MUTATIONS = (
     Mutation(
         "order-redriven-job-does-not-wait",
         0,
-        (Edit(SQL_LINES, "values(ready_at=t.BEHIND, expires_at=None)", "values(expires_at=None)"),),
+        (Edit(SQL_LINES, 'values(waits_for="turn", ready_at=None, expires_at=None)', "values(expires_at=None)"),),
         (ON_SQLITE + "test_a_job_that_releases_its_key_at_its_death_is_redriven_to_the_end_of_the_line",),
     ),
     Mutation(

@@ -4,11 +4,10 @@ from collections.abc import Callable, Iterable, Sequence
 
 from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
-from rota.sched.model import waits
 from rota.sched.model.attempts import AFTER_COMMIT, KEPT, LOG, Death
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.policy import TIES
-from rota.sched.model.states import SLEEPING, STATES, State, is_idle, is_pending, states_that
+from rota.sched.model.states import STATES, State, is_idle, is_pending, states_that
 from rota.sched.store.protocol import MAX_PAUSE
 lazy from rota.sched.model.limits.gates import DIGEST, ESCAPED, JOB, KEY_JSON, KEY_LIMIT
 
@@ -103,11 +102,10 @@ def whole_policy(of: str, *, job: bool = False) -> str:
       else coalesce({of}.policy, '{{}}') || jsonb_strip_nulls(jsonb_build_object({pairs})) end"""
 
 
-ASLEEP = "claimed_at = retry_at"
-"""SQL that is true if a run sleeps. Its stored state is then `retrying`."""
+ASLEEP = "state = 'sleeping'"
 
 LAST_ACTIVE = f"case when {ASLEEP} then begun_at else claimed_at end"
-"""When a live run was last claimed. A sleeping run has the end of its wait in that column, so its latest begin counts."""
+"""When a live run was last claimed. For a sleeping run, its latest begin counts."""
 
 
 def with_error(errors: str, entry: str) -> str:
@@ -138,41 +136,9 @@ def state_that(belongs: Callable[[State], bool]) -> str:
 
 IDLE, PENDING = state_that(is_idle), state_that(is_pending)
 
-SHOWN_STATE = f"case when {ASLEEP} then '{SLEEPING}' else state end"
-"""SQL for the state of a live run in lists."""
+HELD = "waits_for = 'limit'"
+"""SQL that is true if a limit holds a run. It is the condition of the index run_held."""
 
-HELD = f"timestamptz '{waits.HELD}'"
-"""The `ready_at` of a held run. That column says when a scheduler publishes the run, and this time never comes."""
-NOT_HELD = f"ready_at is distinct from {HELD}"
-"""The condition of the indexes run_claimed and run_slots."""
-BEHIND = f"timestamptz '{waits.BEHIND}'"
-FOREVER = f"timestamptz '{waits.FOREVER}'"
-
-
-def job_waits_for(what: waits.WaitsFor, of: str = "") -> str:
-    """SQL that is true if the job `of` waits for this, as `waits.waits_for` says. It can use the index of due times."""
-    return f"{columns(['next_run_at'], of)} = timestamptz '{waits.DUE[what]}'"
-
-
-def job_is_waiting(of: str = "") -> str:
-    times = ", ".join(f"timestamptz '{waits.DUE[what]}'" for what in waits.WAITING)
-    return f"{columns(['next_run_at'], of)} in ({times})"
-
-
-def run_waits_for(what: waits.WaitsFor, of: str = "") -> str:
-    """Like `job_waits_for`, for a live run. But "limit" is true for each held run, also if a pause holds it."""
-    return f"{columns(['ready_at'], of)} = timestamptz '{waits.READY[what]}'"
-
-
-IS_HELD = f"""r.ready_at = {HELD}
-    and (r.ready_at = {HELD} or (select count(*) from generate_series(1, 1000000) where r.limits is null) < 0)"""
-"""Whether run `r` is held, in a form that makes the planner use the index run_held.
-
-The index run_ready also has all held runs, but not in the order of their gates. If the statistics are from a time
-without held runs, both indexes look equally cheap, and each lookup may then read all held runs. The second line
-changes no result, and its subquery never runs. The planner drops the line for run_held, whose condition implies it, and
-counts its high cost against every other index.
-"""
 
 CANCELLED_FOR = (
     "(select c.reason from rota.cancelled_run c where c.job_id = {0}.job_id and c.scheduled_for = {0}.scheduled_for)"
@@ -363,16 +329,16 @@ OF_HANDLER = """(%(handler)s::text is null or handler = %(handler)s or (
     and queue in (select s.queue from rota.served s where s.app = split_part(%(handler)s, '.', 1))))"""
 """Selects jobs or runs by handler. A full name, APP.HANDLER, selects the handler in the queues that the app's workers serve."""
 
-ALIVE = f"""claimed_at >= (select coalesce(min(low), '-infinity') from rota.duty where name = 'recovery')
-    and claimed_at <= (select clock_timestamp()) and {NOT_HELD}"""
+ALIVE = """claimed_at >= (select coalesce(min(low), '-infinity') from rota.duty where name = 'recovery')
+    and claimed_at <= (select clock_timestamp()) and waits_for is null"""
 """Selects the live runs, without reading the index entries of runs that ended long ago.
 
-The column `low` of the table `duty` has a time at or before the oldest claim of a live run that is not held. Sweeps
+The column `low` of the table `duty` has a time at or before the oldest claim of a live run without `waits_for`. Sweeps
 keep it up to date (upkeep/sweep.py). A scan of the index run_claimed starts there, and so skips the entries of ended
 runs, which an old snapshot keeps from being vacuumed.
 
-The condition leaves out held runs, and runs whose `claimed_at` is in the future: they sleep, or a redrive with a rate
-starts them later.
+The condition leaves out the runs that have a `waits_for`, and those whose `claimed_at` is in the future, because a redrive
+with a rate starts them later.
 """
 
 

@@ -45,22 +45,19 @@ create table rota.job (
   -- When it runs.
   schedule jsonb,                           -- null for one-off jobs
   scheduled_for timestamptz not null,       -- the nominal time of the next run
-  next_run_at timestamptz not null,         -- when that run is due (jitter moves it); 9999-12-30 while the job waits for others,
-                                            -- and 9999-12-29 while it waits behind other jobs of its order key
+  next_run_at timestamptz,                  -- when that run is due (jitter moves it); null while the job waits for `jobs` or its `turn`
+  waits_for text,                           -- `jobs`: those in the table `need`; `turn`: the earlier jobs of its order key;
+                                            -- `limit`: the end of one of the schedule's runs; null if it waits only for its time
   runs_left integer,                        -- ticks that may still become runs; null for any number
   missed integer default 0,                 -- ticks skipped since the last one that became a run; null if too many to count
-  held boolean not null default false,      -- the schedule waits for the end of one of its runs
   zone_data text collate "C",               -- the IANA release that computed scheduled_for, and the UTC offset at that time
   ahead timestamptz[],                      -- two times; the ticks between them have run early, while the server's clock was ahead
   -- What happened to it.
   created_at timestamptz not null,
   version integer not null default 1,       -- 1, plus 1 for each change of its definition
   changes jsonb,                            -- an array, the latest last: what was done, when, by whom, and why
-  paused boolean not null default false,
-  paused_by text,                           -- null if a scheduler paused it, and not a user
+  paused boolean not null default false,    -- the table `pause` says who paused it, when and why
   members_paused boolean,                   -- its members are paused with it, including those that are added during the pause
-  paused_reason text,
-  paused_at timestamptz,
   runs integer,                             -- ticks that have become runs; null before the first
   -- The checks refuse rows, written by hand, that would make a whole claim fail.
   constraint job_args check (jsonb_typeof(args) = 'object'),
@@ -70,9 +67,10 @@ create table rota.job (
     least(scheduled_for, next_run_at) >= '0001-01-01 00:00+00' and greatest(scheduled_for, next_run_at) < '10000-01-01 00:00+00')
 ) with (fillfactor = 80, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02,
         autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0.1);
-create index job_due on rota.job (part, queue, next_run_at) where schedule is null and not paused;
-create index job_schedule on rota.job (queue, next_run_at) where schedule is not null and not paused and not held;
-create index job_held on rota.job (id) where held;
+create index job_due on rota.job (part, queue, next_run_at) where schedule is null and not paused and next_run_at is not null;
+create index job_schedule on rota.job (queue, next_run_at) where schedule is not null and not paused and waits_for is null;
+-- `not paused` also keeps the planner from reading this index to find one waiting job by its id.
+create index job_waiting on rota.job (waits_for, queue) where waits_for is not null and not paused;
 create index job_paused on rota.job (queue) where paused;
 create index job_expect on rota.job (id) where policy ? 'expect';
 create index job_zone_data on rota.job (coalesce(zone_data, '')) where schedule ? 'cron' and schedule ? 'tz';
@@ -82,7 +80,7 @@ create table rota.run (
   job_id uuid not null,
   scheduled_for timestamptz not null,
   part smallint not null,
-  state text not null constraint run_state check (state in ('waiting', 'running', 'retrying', 'held')),
+  state text not null constraint run_state check (state in ('waiting', 'running', 'retrying', 'held', 'sleeping')),
   -- Copied from the job.
   queue text not null,
   handler text not null,
@@ -102,14 +100,16 @@ create table rota.run (
   expires_at timestamptz,                   -- no attempt may begin after this time; null for no limit
   catchup boolean not null default false,   -- whether it was claimed late
   missed integer default 0,                 -- ticks skipped between the previous run and this one
-  limits text collate "C",                  -- the run's gates, as a JSON array: the queue ("" while the run is paused), and each limit
+  limits text collate "C",                  -- the run's gates, as a JSON array: the queue, and each limit
                                             -- with the run's key. The gate job:ID is open while that job has no run under way.
                                             -- It is text, so that an index groups equal values, and finds them by prefix
   paced boolean not null default false,     -- one of its limits had a rate when it was published, so its begin has to record the start
   -- The message.
-  ready_at timestamptz,                     -- a scheduler gives the run a new dispatch number then; 9999-12-31 while it is held;
-                                            -- 9999-12-29 while it waits behind its order key after a redrive; null if it needs none
-  dispatch bigint not null,                 -- the number in the run's one valid message; -1 if a held backfilled run has the turn
+  waits_for text,                           -- why the run has no message: 'limit' or 'pause' while it is held, 'turn' while it waits behind
+                                            -- its order key after a redrive, and 'time' or 'signal' while it sleeps with or without a timeout.
+                                            -- Null if at most `ready_at` or `retry_at` holds it
+  ready_at timestamptz,                     -- a scheduler gives the run a new dispatch number then; null if none is planned
+  dispatch bigint,                          -- the number in the run's one valid message; null if it has none
   scheduler bigint,                         -- the member that gave this number
   dispatched_at timestamptz,                -- when the run last got a new number; for its first number, see claimed_at
   audits smallint not null default 0,       -- how often its message was assumed lost
@@ -121,24 +121,22 @@ create table rota.run (
   attempt integer not null default 0,       -- attempts spent, including the running one
   losses smallint not null default 0,       -- workers lost since the claim or redrive
   errors jsonb,                             -- an array, one entry for each failed or interrupted attempt
-  retry_at timestamptz,
+  retry_at timestamptz,                     -- when its retry is due, or its sleep ends
   checkpoint jsonb,                         -- the latest checkpoint of its attempts; if null, the table `run_checkpoint` may have one
   -- What users did to it.
   cancel_requested boolean not null default false,
   cancel_reason text,                       -- who cancelled it, and why
   lineage jsonb,                            -- an array, one entry for each redrive: when, by whom, and the cause of death
   backfill text,                            -- who has backfilled the tick, and why it was missed; null for other runs
-  paused_by text,                           -- who paused this held run, if its job has no row; otherwise null
-  paused_reason text,
-  paused_at timestamptz,
+  given_turn_at timestamptz,                -- since when a held backfilled run goes before the next tick of its schedule
   primary key (job_id, scheduled_for),
   constraint run_owned check ((state = 'running') = (owner is not null and fence is not null)),
-  constraint run_retry check ((state = 'retrying') = (retry_at is not null))
+  constraint run_retry check (state = 'sleeping' or (state = 'retrying') = (retry_at is not null))
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02,
         autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0.1);
 -- `not valid`: Postgres checks every write, but has not scanned the rows that an upgraded store already had.
 alter table rota.run
-  add constraint run_held check ((state = 'held') = (ready_at is not distinct from '9999-12-31 00:00+00')) not valid,
+  add constraint run_held check ((state = 'held') = (waits_for in ('limit', 'pause') is true)) not valid,
   add constraint run_counts check (attempt between -1000000000 and 1000000000 and losses between 0 and 1000) not valid,
   add constraint run_lists check (jsonb_typeof(errors) = 'array' and jsonb_typeof(lineage) = 'array') not valid,
   add constraint run_times check (
@@ -146,14 +144,15 @@ alter table rota.run
       >= '0001-01-01 00:00+00'
     and greatest(scheduled_for, due_at, claimed_at, dispatched_at, begun_at, retry_at, ready_at, expires_at, unknown_since)
       < '10000-01-01 00:00+00') not valid;
--- The indexes find held runs by `ready_at`. No index mentions `state`, so that the update of a begin stays heap-only.
+-- The indexes find held runs by `waits_for`. No index mentions `state`, so that the update of a begin stays heap-only.
 create index run_ready on rota.run (part, queue, ready_at) where ready_at is not null;
-create index run_claimed on rota.run (claimed_at) where ready_at is distinct from '9999-12-31 00:00+00';
-create index run_slots on rota.run (limits) where limits is not null and ready_at is distinct from '9999-12-31 00:00+00';
+create index run_claimed on rota.run (claimed_at) where waits_for is null;
+create index run_slots on rota.run (limits) where limits is not null and waits_for is null;
 create index run_earlier on rota.run (queue, scheduled_for)
   where (limits is not null or order_key is not null) and ready_at is null and dispatch > 0;
-create index run_held on rota.run (limits, due_at) where ready_at = '9999-12-31 00:00+00';
-create index run_held_until on rota.run (expires_at) where ready_at = '9999-12-31 00:00+00' and expires_at is not null;
+create index run_waiting on rota.run (waits_for, ready_at) where waits_for <> 'limit';
+create index run_held on rota.run (limits, due_at) where waits_for = 'limit';
+create index run_held_until on rota.run (expires_at) where waits_for in ('limit', 'pause') and expires_at is not null;
 
 -- One partition for each day. A row never changes.
 -- create_history_days.py creates the days, and upkeep/drop_old_history.py drops them.
@@ -276,13 +275,16 @@ create table rota.cancelled_run (           -- runs that were cancelled during a
   primary key (job_id, scheduled_for)
 );
 
-create table rota.paused_run (              -- runs that were paused after their job had left `job`; they are held instead of starting again
-  job_id uuid not null,                     -- not in `run`, for the same reason as `cancelled_run`
-  scheduled_for timestamptz not null,
-  paused_by text not null,
-  paused_at timestamptz not null,
+-- All pauses (sched/store/pauses.py). A run has one of its own only after its job has left `job`, and is held instead of starting
+-- again. That pause is not in `run`, for the same reason as `cancelled_run`. The pause of a queue is that of its limit queue:NAME.
+create table rota.pause (
+  kind text not null,                       -- job, run or limit
+  target text not null,                     -- the job's id, JOB@TICK, or the name of a row of `limits`
+  paused_by text,                           -- null if a scheduler paused a job whose schedule it cannot compute
+  paused_at timestamptz,
   paused_reason text,
-  primary key (job_id, scheduled_for)
+  paused_until timestamptz,                 -- null if it lasts until a resume; only the pause of a limit can end by itself
+  primary key (kind, target)
 );
 
 create table rota.former_key (              -- keys that `on_conflict="keep"` has taken from dead jobs; a redrive gives them back
@@ -303,10 +305,7 @@ create table rota.queue (
   name text primary key,
   cap integer not null default 20000,       -- the most runs that are published but have not begun
   created_at timestamptz not null default clock_timestamp(),
-  paused boolean not null default false,
-  paused_by text,
-  paused_reason text,
-  paused_at timestamptz
+  paused boolean not null default false     -- the table `pause` has a pause without an end for the limit queue:NAME
 );
 
 -- A run that has limits is `held` until each of them has room, and while it is paused.
@@ -316,7 +315,7 @@ create table rota.limits (
   key text,                                 -- the argument whose value is a run's key in this limit, or the word tenant
   code jsonb not null default '{}',         -- the rules from the code
   own jsonb not null default '{}',          -- the rules that users have set, which override them
-  state jsonb not null default '{}'         -- its pause, its circuit breaker, and which key is served next
+  gauge_state jsonb not null default '{}'   -- its circuit breaker, and which key is served next
 ) with (fillfactor = 50);
 
 create table rota.latest_start (            -- when a run last began under each rate limit; sched/model/limits/pace.py has the rule
@@ -387,7 +386,7 @@ create table rota.member (                  -- schedulers and workers
   lease_s double precision not null default 15,  -- a member whose last heartbeat is older than this can be declared dead
   ended_at timestamptz,
   watermark bigint not null default 0,      -- the broker has confirmed all its dispatches up to this number
-  wakes_at timestamptz,                     -- a time in the future while a scheduler is asleep, so that clients notify it
+  wakes_at timestamptz,                     -- infinity while a scheduler is asleep, so that clients notify it
   stats jsonb not null default '{}',        -- counters, current runs, and reasons why it is degraded
   trends jsonb                              -- a day of a worker's figures for the console, packed (sched/model/trends.py)
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_cost_delay = 0);
@@ -593,7 +592,8 @@ create table rota.step (                    -- the stored results of a run's ste
   begun_at timestamptz not null,
   ended_at timestamptz,                     -- null while it waits
   result text,                              -- JSON, exactly as the worker has written it
-  until timestamptz,                        -- the end of a wait; 9999-12-01 without a timeout
+  until timestamptz,                        -- the timeout of a wait
+  waits_for text,                           -- 'signal' for a wait without a timeout, which only a signal or its children end
   signals text[],                           -- the signals that end a wait earlier; empty for a sleep
   signal_name text,                         -- the one that has ended it
   checked_at timestamptz not null default clock_timestamp(),  -- once this is older than history is kept, housekeeping checks for the run
@@ -647,7 +647,7 @@ create index signal_unread on rota.signal (job_id) where follows and taken_by is
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0904');
+insert into rota.migration values ('0907');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

@@ -10,16 +10,18 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339, shifted
-from rota.sched.model.backfill import GIVE_WAY, GIVEN_TURN
+from rota.sched.model.backfill import GIVE_WAY
 from rota.sched.model.limits import gates, only_alone
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.run import Run, claimed, expiry, never_ran
 from rota.sched.store.common.needs.graph import cancel_children
+from rota.sched.store.pauses import StoredPause
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.admission import FREE_SCHEDULES, GOING, admit
 from rota.sched.store.sql.changes import cancel_runs, end_jobs
 from rota.sched.store.sql.claim import DUE
 from rota.sched.store.sql.limits import limits_of
+from rota.sched.store.sql.pauses import write_pauses
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Fired
 lazy from rota.sched.store.sql.base import Base
@@ -29,7 +31,7 @@ _DUE_SCHEDULES = DUE.where(_j.is_schedule, _j.queue.in_(sa.bindparam("queues", e
     skip_locked=True
 )
 _LIVE = (_r.ended_at.is_(None), _r.job_id == sa.bindparam("job"))
-_SINCE = sa.case((t.asleep(_r), _r.scheduled_for), else_=_r.claimed_at).label("since")
+_SINCE = sa.case((_r.state == "sleeping", _r.scheduled_for), else_=_r.claimed_at).label("since")
 _OWN = sa.select(_r.scheduled_for, _r.state, _SINCE).where(*_LIVE, ~t.BACKFILLED).order_by(_r.scheduled_for)
 _ANY_BACKFILLED = sa.select(_r.job_id).where(*_LIVE, t.BACKFILLED).limit(1)
 _FIRST_HELD = sa.select(_r.scheduled_for).where(*_LIVE, t.BACKFILLED, _r.state == "held").order_by(_r.due_at).limit(1)
@@ -77,7 +79,7 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
     for job_id in ticks.yielding:
         for (tick,) in (yield Query(_FIRST_HELD, {"job": job_id})):
             first = yield from store.lock_free_runs(_r.job_id == job_id, _r.scheduled_for == tick)
-            yield from store.write(run._replace(dispatch=GIVEN_TURN) for run in first if run.state == "held")
+            yield from store.write(run._replace(given_turn_at=now) for run in first if run.state == "held")
     ids = {each.job_id for some in (ticks.moved, ticks.skipped, ticks.fired) for each in some}
     rows: list[Any] = yield Query(sa.select(t.job).where(j.id.in_(ids)))
     jobs, limits = {row.id: row for row in rows}, (yield from limits_of(store, rows))
@@ -108,13 +110,14 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
             "runs": (jobs[move.job_id].runs or 0) + move.runs,
             "missed": move.missed,
             "zone_data": move.zone_data,
-            "held": False,
+            "waits_for": None,
         }
         yield Query(sa.update(t.job).where(j.id == move.job_id).values(values))
-    yield Query(sa.update(t.job).where(j.id.in_(ticks.held)).values(held=True))
+    yield Query(sa.update(t.job).where(j.id.in_(ticks.held)).values(waits_for="limit"))
     yield from end_jobs(ticks.over, now)
     for job_id, reason in ticks.broken:
-        yield Query(sa.update(t.job).where(j.id == job_id).values(paused=True, held=False, paused_reason=reason))
+        yield Query(sa.update(t.job).where(j.id == job_id).values(paused=True, waits_for=None))
+        yield from write_pauses(store, "job", {job_id: StoredPause(reason=reason)})
     return (runs if member is None else (yield from store.dispatch(runs, member, now))), cancelled
 
 

@@ -12,7 +12,6 @@ import sqlalchemy as sa
 from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.model.needs import ADDED, UNKNOWN, Branch, Edge, Failure, OpenEdge
 from rota.sched.model.states import STATES, is_admitted
-from rota.sched.model.waits import waiting_due
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, locking, portions
 from rota.sched.store.sql.changes import cancel_job
@@ -42,7 +41,7 @@ _UNDECIDED = sa.or_(_IS_OPEN, sa.and_(_e.outcome == "dead", _STATE != UNKNOWN, ~
 The outcome `dead` (failed for good) may be outdated by a redrive. But a waiter that already has a live run keeps seeing
 `dead` until the redriven member ends again.
 """
-_SHOWN = sa.case((_UNDECIDED, sa.func.coalesce(_SCHEDULED, _of_run(t.shown_state(_r)), UNKNOWN)), else_=_e.outcome)
+_SHOWN = sa.case((_UNDECIDED, sa.func.coalesce(_SCHEDULED, _of_run(_r.state), UNKNOWN)), else_=_e.outcome)
 _OPEN = sa.select(*_KEY, _e.regardless, _STATE, _of_run(_r.retry_at)).where(_IS_OPEN).limit(sa.bindparam("most"))
 _FIRST_OPEN = _OPEN.where(_e.waiter == sa.bindparam("waiter")).order_by(*_KEY)
 _HAS_OPEN = sa.select(_e.waiter).where(_IS_OPEN, _e.waiter == sa.bindparam("waiter")).limit(1)
@@ -144,7 +143,7 @@ def _open_edges(store: Base, rows: Sequence[Any]) -> Steps[list[OpenEdge]]:
     now, edges = (yield from store.now()) if any(row[-1] for row in rows) else "", []
     for *edge, state, retry_at in rows:
         seconds = max(seconds_between(now, retry_at), 0) if retry_at else 0
-        published = state in STATES and is_admitted(state)
+        published = state in STATES and is_admitted(state) and (retry_at or state != "sleeping")
         edges.append(OpenEdge._make((*edge, state if state in _NOT_ENDED else None, seconds if published else None)))
     return edges
 
@@ -206,8 +205,8 @@ def release(store: Base, waiters: Sequence[str]) -> Steps[None]:
     jobs = sa.select(_j.id, _j.scheduled_for, _j.order_key)
     rows = yield from in_portions(jobs.where(_j.id.in_(KEYS)), waiters)
     for job_id, tick, order_key in rows:
-        at = waiting_due(needs=None, order_key=order_key) or max(tick, now)
-        due.append({"its_id": job_id, "needs": None, "next_run_at": at})
+        waits_for, at = ("turn", None) if order_key else (None, max(tick, now))
+        due.append({"its_id": job_id, "needs": None, "waits_for": waits_for, "next_run_at": at})
     yield from store.note_lines({row.order_key for row in rows if row.order_key})
     if due:
         yield Query(sa.update(t.job).where(_j.id == sa.bindparam("its_id")), due)

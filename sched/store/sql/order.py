@@ -1,6 +1,6 @@
 """Order keys in the SQL store (`sched/store/common/order.py`).
 
-Only the first job of a line may run: the others have the due time BEHIND, which lies in the far future.
+Only the first job of a line may run: the others wait for their turn, and have no due time.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -13,6 +13,7 @@ from rota.sched.model.run import Run, expiry
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, insert_missing, locking
 from rota.sched.store.sql.drivers import MYSQL
+from rota.sched.store.sql.pauses import paused_at
 from rota.sched.store.transaction import Query, Steps
 lazy from rota.sched.store.sql.base import Base
 
@@ -25,7 +26,7 @@ _PLACES = sa.select(*_PLACE).where(_p.job_id.in_(KEYS))
 _LOCK_LINES = locking(sa.select(_l.order_key, _l.last).where(_l.order_key.in_(KEYS)), t.order_line)
 _LOCK_FREE_LINES = _LOCK_LINES.with_for_update(skip_locked=True)
 _NOTES = sa.select(_n.id, _n.order_key).order_by(_n.id).limit(NOTES).with_for_update(skip_locked=True)
-_BEHIND = sa.select(_j.id, _j.scheduled_for, _j.queue, _j.policy).where(_j.id.in_(KEYS), t.job_waits_for("turn"))
+_BEHIND = sa.select(_j.id, _j.scheduled_for, _j.queue, _j.policy).where(_j.id.in_(KEYS), _j.waits_for == "turn")
 _LOCK_BEHIND = locking(_BEHIND, t.job, skip_locked=True)
 _MAKE_DUE = sa.update(t.job).where(_j.id == sa.bindparam("its_id"))
 _CALLED_OFF = _r.cancel_reason.is_not(None) | sa.exists().where(t.replaced_job.c.job_id == _r.job_id)
@@ -38,7 +39,7 @@ def _first_jobs() -> sa.Select[Any]:
         sa.select(_l.order_key, _l.last, line.scalar_subquery().label("id")).where(_l.order_key.in_(KEYS)).subquery()
     )
     state = sa.case(
-        (sa.or_(t.job_waits_for("turn"), t.run_waits_for("turn")), "behind"),
+        (sa.or_(_j.waits_for == "turn", _r.waits_for == "turn"), "behind"),
         (_r.state == "dead", "dead"),
         (sa.or_(_j.id.is_not(None), _r.state.is_not(None) & _r.ended_at.is_(None)), "busy"),
         else_="ended",
@@ -61,20 +62,25 @@ def _heads() -> sa.Executable:
     first = line.order_by(other.position, other.job_id).limit(1).scalar_subquery()
     state = sa.case(
         (_j.needs.is_not(None), "needs"),
-        (sa.or_(t.job_waits_for("turn"), t.run_waits_for("turn")), "behind"),
+        (sa.or_(_j.waits_for == "turn", _r.waits_for == "turn"), "behind"),
         (_j.id.is_not(None), "scheduled"),
-        (_r.ended_at.is_(None) | (_r.state == "dead"), t.shown_state(_r)),
+        (_r.ended_at.is_(None) | (_r.state == "dead"), _r.state),
     )
-    due = sa.func.coalesce(sa.func.nullif(_j.next_run_at, t.BEHIND), _j.scheduled_for, _r.due_at)
+    of_run = sa.case((_r.state == "sleeping", _r.retry_at), else_=_r.due_at)
+    due = sa.func.coalesce(_j.next_run_at, _j.scheduled_for, of_run)
     since = sa.case(
         (_r.state == "dead", _r.ended_at),
-        (t.asleep(_r), _r.scheduled_for),
+        (_r.state == "sleeping", _r.scheduled_for),
         else_=sa.func.coalesce(_j.created_at, _r.begun_at, _r.due_at),
     )
-    stored = _r.ready_at.is_not(None) | (_r.state == "held")
-    own = sa.func.coalesce(sa.case((_j.paused, _j.paused_at)), _r.paused_at)
+    stored = ~t.PUBLISHED
+    own = sa.func.coalesce(
+        sa.case((_j.paused, paused_at("job", _j.id))),
+        sa.case((_r.ended_at.is_(None), paused_at("run", _r.job_id + "@" + _r.scheduled_for))),
+    )
     queue = sa.case((own.is_(None), sa.func.coalesce(_j.queue, sa.case((stored, _r.queue)))))
-    paused = sa.func.coalesce(own, sa.select(q.paused_at).where(q.queue == queue, q.paused).scalar_subquery())
+    of_queue = sa.select(paused_at("limit", "queue:" + q.queue)).where(q.queue == queue, q.paused)
+    paused = sa.func.coalesce(own, of_queue.scalar_subquery())
     rows = keys.join(t.order_place, _p.job_id == first).outerjoin(t.job, _j.id == _p.job_id)
     followed = line.where(other.position > _p.position).exists()
     facts = sa.select(_p.order_key, _p.job_id, _p.position, followed, state, due, since, paused, queue)
@@ -101,7 +107,7 @@ def add_places(store: Base, places: Sequence[Place], *, redriven: bool = False) 
     ids = [place.job_id for place in places]
     if redriven:
         yield from in_portions(
-            sa.update(t.run).where(_r.job_id.in_(KEYS)).values(ready_at=t.BEHIND, expires_at=None), ids
+            sa.update(t.run).where(_r.job_id.in_(KEYS)).values(waits_for="turn", ready_at=None, expires_at=None), ids
         )
     else:
         stored = {job_id for (job_id,) in (yield from in_portions(sa.select(_j.id).where(_j.id.in_(KEYS)), ids))}
@@ -177,10 +183,12 @@ def give_turns(store: Base, now: str) -> Steps[float]:
         behind = {str(first.job_id): first.order_key for first in firsts if first.state == "behind"}
         jobs = yield from in_portions(_LOCK_BEHIND, behind)
         if jobs:
-            yield Query(_MAKE_DUE, [{"its_id": job.id, "next_run_at": _due(store, job, now)} for job in jobs])
+            yield Query(
+                _MAKE_DUE, [{"its_id": job.id, "waits_for": None, "next_run_at": _due(store, job, now)} for job in jobs]
+            )
         for job_id, *_ in jobs:
             del behind[job_id]
-        runs = (yield from store.lock_free_runs(_r.job_id.in_(behind), t.run_waits_for("turn"))) if behind else []
+        runs = (yield from store.lock_free_runs(_r.job_id.in_(behind), _r.waits_for == "turn")) if behind else []
         yield from store.write(_with_turn(run, max(run.due_at, now)) for run in runs)
         yield from note_lines([behind[job_id] for job_id in behind.keys() - {run.job_id for run in runs}])
         if jobs or runs:
@@ -199,7 +207,7 @@ def _due(store: Base, job: Any, now: str) -> str:
 
 def _with_turn(run: Run, at: str) -> Run:
     """Makes a redriven run due `at`, now that it is first in its line. Its expiry counts from then."""
-    return run._replace(ready_at=at, due_at=at, claimed_at=at, expires_at=expiry(at, run.policy))
+    return run._replace(waits_for=None, ready_at=at, due_at=at, claimed_at=at, expires_at=expiry(at, run.policy))
 
 
 def lines_after(key: str, most: int) -> Steps[list[str]]:

@@ -1,7 +1,7 @@
 """Lists, the status and the checks of the SQL store."""
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from operator import itemgetter
 from typing import Any
@@ -10,19 +10,21 @@ import sqlalchemy as sa
 from rota.sched.base import storable
 from rota.sched.base.durations import rfc3339, seconds_between, shifted
 from rota.sched.base.errors import NotFound
-from rota.sched.base.ids import PARTITIONS
+from rota.sched.base.ids import PARTITIONS, RunKey
 from rota.sched.base.version import __version__
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.expect import Expected
 from rota.sched.model.filters import escaped
 from rota.sched.model.policy import from_columns
-from rota.sched.model.states import OUTCOMES, SLEEPING, STATES, is_idle, states_that
+from rota.sched.model.states import OUTCOMES, STATES, is_idle, is_pending, states_that
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check, read_only_check
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.limits.find_turns import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines
 from rota.sched.store.common.overdue import LISTED
+from rota.sched.store.pauses import StoredPause
+from rota.sched.store.sql import pauses
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import portions
 from rota.sched.store.sql.drivers import MYSQL
@@ -105,33 +107,36 @@ def _table(kind: RowKind, which: Filter) -> Any:
 
 def _paused_runs() -> sa.Select[Any]:
     """A job's row for each job that has left its table, and whose run is paused."""
-
-    def held_up(c: Any) -> Any:
-        return c.ended_at.is_(None) & c.paused_by.is_not(None)
-
     r, later = t.run.c, t.run.alias().c
     own = dict(r.items()) | {
         "id": r.job_id,
-        "next_run_at": sa.func.coalesce(
-            sa.case((t.run_waits_for("turn"), r.ready_at)),
-            sa.func.nullif(sa.func.coalesce(r.retry_at, r.due_at), t.FOREVER),
-            r.scheduled_for,
+        "next_run_at": sa.case(
+            (r.waits_for == "turn", sa.null()),
+            (r.waits_for == "signal", r.scheduled_for),
+            else_=sa.func.coalesce(r.retry_at, r.due_at),
         ),
         "created_at": r.scheduled_for,
-        "paused": r.paused_by.is_not(None),
-        "held": sa.false(),
+        "paused": sa.true(),
+        "waits_for": sa.case((r.waits_for == "turn", "turn")),
         "version": sa.literal(1),
     }
-    twin = sa.exists().where(later.job_id == r.job_id, later.scheduled_for > r.scheduled_for, held_up(later))
+    held_up = later.ended_at.is_(None) & pauses.paused_at("run", later.job_id + "@" + later.scheduled_for).is_not(None)
+    twin = sa.exists().where(later.job_id == r.job_id, later.scheduled_for > r.scheduled_for, held_up)
     columns = (own.get(each.name, sa.null()).label(each.name) for each in t.job.c)
-    return sa.select(*columns).where(held_up(r), ~twin, ~sa.exists().where(t.job.c.id == r.job_id))
+    paused = sa.select(*columns).select_from(t.pause.join(t.run, pauses.OF_RUN))
+    return paused.where(r.ended_at.is_(None), ~twin, ~sa.exists().where(t.job.c.id == r.job_id))
 
 
 def _time(kind: RowKind, c: Any) -> Any:
-    """The time that `since` and `until` compare. A sleeping run has the end of its wait in `claimed_at`."""
+    """The time that `since` and `until` compare. For a sleeping run, its latest begin counts."""
     if kind == "run":
-        return sa.case((t.asleep(c), c.begun_at), else_=c.claimed_at)
+        return sa.case((c.state == "sleeping", c.begun_at), else_=c.claimed_at)
     return c.created_at if kind in {"job", "schedule"} else c.ended_at
+
+
+def _by_due_time(c: Any) -> list[Any]:
+    """The order of jobs. Those without a due time come last, although most databases sort null first."""
+    return [sa.case((c.next_run_at.is_(None), 1), else_=0), c.next_run_at, c.waits_for.desc()]
 
 
 def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
@@ -151,10 +156,10 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
         where.append(t.job_is_waiting(c))
     elif which.state is not None:
         held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
-        where.append(t.shown_state(c) == which.state if held is None else held if which.state == "paused" else ~held)
-    order = [c.next_run_at] if jobs else [at.desc(), c.scheduled_for.desc()]
+        where.append(c.state == which.state if held is None else held if which.state == "paused" else ~held)
+    order = _by_due_time(c) if jobs else [at.desc(), c.scheduled_for.desc()]
     if kind == "run":
-        order = [t.asleep(c), c.claimed_at.desc(), c.scheduled_for.desc()]
+        order = [c.state == "sleeping", c.claimed_at.desc(), c.scheduled_for.desc()]
     if jobs and which.order_key is not None:
         order = [sa.select(t.order_place.c.position).where(t.order_place.c.job_id == c.id).scalar_subquery()]
     # All databases agree on the lower case of ASCII.
@@ -176,7 +181,27 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     after = " ".join(getattr(rows[-1], key.name) for key in keys) if len(rows) == which.page else None
     rows = (yield from passing(rows, which, job=jobs, now=now))[: which.limit]
     late = {row.id: each._asdict() for row, each in (yield from _overdue())} if jobs else {}
-    return Page([_shown(kind, row, now, queue_paused=row.queue in paused, overdue=late) for row in rows], after)
+    own = yield from _pauses_of(kind, rows)
+    facts = [
+        {"queue_paused": row.queue in paused, **_pause_fields(pause)} for row, pause in zip(rows, own, strict=True)
+    ]
+    return Page([_shown(kind, row, now, more, overdue=late) for row, more in zip(rows, facts, strict=True)], after)
+
+
+def _pauses_of(kind: RowKind, rows: Sequence[Any]) -> Steps[list[StoredPause | None]]:
+    """The pause of each listed row. The row of a job can also stand for a run (`_paused_runs`)."""
+    if kind in {"job", "schedule"}:
+        keys = [RunKey(row.id, row.scheduled_for) if row.paused else None for row in rows]
+        of_jobs = yield from pauses.read_pauses("job", (key.job_id for key in keys if key))
+    else:
+        keys, of_jobs = [RunKey(row.job_id, row.scheduled_for) if kind == "run" else None for row in rows], {}
+    of_runs = yield from pauses.of_runs(filter(None, keys))
+    return [of_runs.get(key) or of_jobs.get(key.job_id) if key else None for key in keys]
+
+
+def _pause_fields(pause: StoredPause | None) -> Row:
+    by, at, reason, _ = pause or StoredPause()
+    return {"paused_by": by, "paused_reason": reason, "paused_at": at}
 
 
 def _overdue() -> Steps[list[tuple[Any, Expected]]]:
@@ -253,21 +278,25 @@ def status(store: Base) -> Steps[StatusView]:
     schedulers = [each for each in members if each["kind"] == "scheduler" and each["state"] == "live"]
     for each in members:  # every scheduler claims jobs of all partitions
         each["partitions"] = PARTITIONS if each in schedulers else 0
-    live = sa.select(t.shown_state(r).label("state"), r.begun_at).where(r.ended_at.is_(None)).subquery().c
-    states = sa.select(live.state, sa.func.count(), sa.func.min(live.begun_at)).group_by(live.state)
+    states = sa.select(r.state, sa.func.count(), sa.func.min(r.begun_at)).where(r.ended_at.is_(None)).group_by(r.state)
     runs = {state: (count, oldest) for state, count, oldest in (yield Query(states))}
-    waiting = sa.select(r.queue).where(r.ended_at.is_(None), ~t.asleep(r), r.state.in_(states_that(is_idle))).distinct()
-    due = sa.case((sa.and_(~j.paused, ~j.held, j.next_run_at <= now), 1), else_=0)
+    waiting = sa.select(r.queue).where(r.ended_at.is_(None), r.state.in_(states_that(is_idle))).distinct()
+    due = sa.case((sa.and_(~j.paused, j.waits_for.is_(None), j.next_run_at <= now), 1), else_=0)
     counted = sa.select(j.queue, sa.func.count(), sa.func.sum(sa.case((j.paused, 1), else_=0)), sa.func.sum(due))
     counted = counted.add_columns(sa.func.sum(sa.case((t.job_is_waiting(j), 1), else_=0)))
     jobs = {row[0]: [int(n) for n in row[1:]] for row in (yield Query(counted.group_by(j.queue)))}
     oldest = sa.select(j.queue, sa.func.min(j.next_run_at)).where(~j.paused, j.next_run_at <= now)
-    due_s = {queue: seconds_between(at, now) for queue, at in (yield Query(oldest.where(~j.held).group_by(j.queue)))}
+    due_s = {
+        queue: seconds_between(at, now)
+        for queue, at in (yield Query(oldest.where(j.waits_for.is_(None)).group_by(j.queue)))
+    }
     dead_runs = sa.select(r.queue, sa.func.count(), sa.func.max(r.ended_at)).where(r.state == "dead").group_by(r.queue)
     dead = {queue: (count, latest) for queue, count, latest in (yield Query(dead_runs))}
     name, *others = t.queue.c
     rows = yield Query(sa.select(name.label("name"), *others).order_by(name))
     queues = [{**row._asdict(), "dead": dead.get(row.name, (0, None))[0]} for row in rows]
+    stored = yield from pauses.read_pauses("limit", (f"queue:{row.name}" for row in rows if row.paused))
+    queues = [queue | _pause_fields(stored.get(f"queue:{queue['name']}")) for queue in queues]
     yield from _add_backlogs(queues, {queue: due for queue, (_, _, due, _) in jobs.items()}, now)
     last = (yield from store.rows("dead", Filter(limit=1))) if dead else []
     days = yield from _days(store)
@@ -281,7 +310,7 @@ def status(store: Base) -> Steps[StatusView]:
         members=members,
         partitions={"owned": PARTITIONS * bool(schedulers), "unowned": PARTITIONS * (not schedulers)},
         jobs={"scheduled": totals[0], "paused": totals[1] + claimed, "due": totals[2], "estimated": False},
-        runs={state: runs.get(state, (0, None))[0] for state in (*STATES, *runs)},
+        runs={state: runs.get(state, (0, None))[0] for state in STATES},
         dead=sum(count for count, _ in dead.values()),
         queues=queues,
         due_s={queue: seconds for queue, seconds in due_s.items() if queue in going},
@@ -307,7 +336,10 @@ def status(store: Base) -> Steps[StatusView]:
 def _add_backlogs(queues: list[Row], due_jobs: Mapping[str, int], now: str) -> Steps[None]:
     """Adds `backlog`, `running` and `reached_at` to the rows of queues."""
     r = t.run.c
-    due = (r.state.in_(states_that(is_idle)), sa.func.coalesce(r.ready_at, r.retry_at, now) <= now)
+    due = (
+        r.state.in_(states_that(is_pending)),
+        (r.ready_at <= now) | t.PUBLISHED & (sa.func.coalesce(r.retry_at, now) <= now),
+    )
     due_runs = dict((yield Query(sa.select(r.queue, sa.func.count()).where(*due).group_by(r.queue))))
     sent = sa.func.coalesce(r.dispatched_at, r.claimed_at)
     reached = sa.case((t.MAY_OVERTAKE & (r.scheduled_for < sent), r.scheduled_for), else_=sent)  # as `Run.reached`
@@ -379,17 +411,17 @@ def _late_result(c: Any) -> sa.Label[Any]:
 
 
 def _shown(
-    kind: RowKind, row: Any, now: str = "", *, queue_paused: bool = False, overdue: Mapping[str, Row] | None = None
+    kind: RowKind, row: Any, now: str = "", facts: Row | None = None, *, overdue: Mapping[str, Row] | None = None
 ) -> Row:
-    """A row with the columns of its kind, ready for JSON. `overdue` has the overdue jobs by id."""
+    """A row with the columns of its kind, ready for JSON. `facts` has its columns from other tables, and `overdue` has the overdue jobs by id."""
     stored: Row = row._asdict() | {"policy": from_columns(row)}
-    if stored.get("state") == "retrying" and stored["retry_at"] == stored["claimed_at"]:
-        stored["state"] = SLEEPING
+    stored["dispatch"] = stored.get("dispatch") or 0
     more: Row = {
-        "queue_paused": queue_paused,
+        "held": stored.get("waits_for") == "limit",
+        **(facts or {}),
         "overdue": (overdue or {}).get(stored.get("id", "")),
         "redrives": len(json.loads(stored.get("lineage") or "[]")),
-        "woken": stored.get("state") == SLEEPING and stored["retry_at"] <= now,
+        "woken": stored.get("state") == "sleeping" and bool(stored["retry_at"]) and stored["retry_at"] <= now,
         "outcome": stored.get("state"),
         "died_at": stored.get("ended_at"),
     }

@@ -17,8 +17,9 @@ from rota.sched.model.job import INHERITED
 from rota.sched.model.names import split_handler
 from rota.sched.model.on_dead import jobs_for
 from rota.sched.model.run import Run, expiry
-from rota.sched.model.states import SLEEPING
 from rota.sched.store.common import redrive as dead
+from rota.sched.store.pauses import run_target
+from rota.sched.store.sql import pauses
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import all_rights
 from rota.sched.store.sql.by_primary_key import KEYS, in_portions
@@ -57,6 +58,8 @@ def redrive(store: Base, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
             again.append(run.redriven(how.by, how.args_after(run.args), now, shifted(start, n * spacing), steps))
         yield from check_packet(store.dialect, (run.args for run in again))
         yield from store.write(again)
+        paused = yield from pauses.of_runs(run.key for run in again)
+        yield from pauses.delete_pauses("run", (run_target(*key) for key in paused))
         return {run.key: datetime.fromisoformat(run.due_at) for run in again}
 
     return (yield from dead.redrive(store, which, how, write))
@@ -102,7 +105,7 @@ def named_dead(store: Base, keys: Sequence[RunKey], which: DeadFilter) -> Steps[
 
 def place_of(store: Base, key: RunKey) -> Steps[str | None]:
     run = (yield from store.runs_of([key])).get(key)
-    return None if run is None else SLEEPING if run.asleep else run.state
+    return None if run is None else run.state
 
 
 def _matching(which: DeadFilter, columns: Sequence[Any], limit: int | None = None) -> Steps[list[Any]]:

@@ -14,11 +14,10 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.model import waits
-from rota.sched.model.backfill import GIVEN_TURN
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits import GATES_LIMIT
 from rota.sched.model.run import Run
-from rota.sched.model.states import SLEEPING, is_admitted, states_that
+from rota.sched.model.states import is_admitted, states_that
 from sqlalchemy.dialects.mysql import LONGTEXT
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.access import Right
@@ -39,7 +38,7 @@ _JSON = sa.Text().with_variant(LONGTEXT(), "mysql", "mariadb")
 _TYPES = {
     **dict.fromkeys(("job_id", "id", "waiter", "member", "replacement", "after_job", "predecessor"), sa.String(36)),
     **dict.fromkeys(("name", "app", "queue", "tenant"), sa.String(110)),
-    **dict.fromkeys(("state", "outcome", "needs"), sa.String(20)),
+    **dict.fromkeys(("state", "outcome", "needs", "waits_for"), sa.String(20)),
     **dict.fromkeys(("step_name", "signal_name", "signal_key", "taken_by", "order_key", "call_of"), sa.String(200)),
     "call_id": sa.String(36),
     **dict.fromkeys(("fingerprints", "start"), _JSON),
@@ -47,10 +46,11 @@ _TYPES = {
     "limits": sa.String(GATES_LIMIT),
     **dict.fromkeys(("handler", "username", "reported_handler"), sa.String(255)),
     **dict.fromkeys(
-        ("args", "policy", "schedule", "errors", "lineage", "result", "checkpoint", "stats", "changes", "rules"), _JSON
+        ("args", "policy", "schedule", "errors", "lineage", "result", "checkpoint", "stats", "changes"), _JSON
     ),
     **dict.fromkeys(
-        ("options", "args_schema", "declarations", "trends", "memories", "value", "body", "signals"), _JSON
+        ("options", "args_schema", "declarations", "definition", "trends", "memories", "value", "body", "signals"),
+        _JSON,
     ),
     **dict.fromkeys(("dispatch", "scheduler", "fence", "owner", "watermark", "last"), sa.BigInteger()),
     **dict.fromkeys(("number", "position", "turn", "after_turn"), sa.BigInteger()),
@@ -59,7 +59,7 @@ _TYPES = {
         sa.Integer(),
     ),
     **dict.fromkeys(
-        ("catchup", "cancel_requested", "paused", "is_schedule", "held", "regardless", "again", "own"),
+        ("catchup", "cancel_requested", "paused", "is_schedule", "regardless", "again", "own"),
         sa.Boolean(),
     ),
     **dict.fromkeys(("lease_s", "keep_s", "pause_s"), sa.Float()),
@@ -67,7 +67,7 @@ _TYPES = {
     **dict.fromkeys(("scope", "lease", "exchange"), sa.String(36)),
     **dict.fromkeys(("members_paused", "leaf", "release_on_dead", "died", "follows", "founder"), sa.Boolean()),
     "timed_out": sa.Boolean(),
-    **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since", "after_tick"), sa.String(27)),
+    **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since", "after_tick", "paused_until"), sa.String(27)),
 }
 
 
@@ -133,24 +133,24 @@ def _except(names: Iterable[str], others: str) -> str:
     return " ".join(name for name in names if name not in others.split())
 
 
-_JOB_REQUIRED = "queue handler args scheduled_for next_run_at created_at is_schedule paused held version"
+_JOB_REQUIRED = "queue handler args scheduled_for created_at is_schedule paused version"
 job = _table(
     "job",
     "id",
     _JOB_REQUIRED,
     f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left zone_data ahead"
-    " paused_by paused_reason paused_at members_paused changes needs missed runs",
-    sa.Index("rota_job_due", "queue", "is_schedule", "paused", "held", "next_run_at"),
+    " members_paused changes needs missed runs next_run_at waits_for",
+    sa.Index("rota_job_due", "queue", "is_schedule", "paused", "waits_for", "next_run_at"),
     sa.UniqueConstraint("name", name="rota_job_name"),
-    sa.CheckConstraint(f"needs is null or next_run_at = '{waits.NEEDS}'", "rota_job_waits_for_others"),
+    sa.CheckConstraint("needs is null or next_run_at is null", "rota_job_waits_for_others"),
 )
 """Jobs that have not ended.
 
-`ahead` has the first and the last tick that already ran before the clock was set back. The column `held` is true
-while a schedule waits for one of its runs to end.
+`ahead` has the first and the last tick that already ran before the clock was set back.
+`sched/store/postgres/schema.sql` explains `next_run_at` and `waits_for`.
 """
 
-_RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested"
+_RUN_REQUIRED = "state queue handler args due_at catchup audits attempt losses cancel_requested"
 run = _table(
     "run",
     "job_id scheduled_for",
@@ -159,7 +159,7 @@ run = _table(
     sa.Index("rota_run_ready", "queue", "ready_at"),
     sa.Index("rota_run_state", "state", "ended_at"),
     sa.Index("rota_run_ended", "ended_at"),
-    sa.Index("rota_run_held", "state", "limits", "due_at"),
+    sa.Index("rota_run_held", "waits_for", "limits", "due_at"),
 )
 """Live, dead and ended runs."""
 key = _table(
@@ -219,7 +219,7 @@ step = _table(
     "job_id scheduled_for step_name",
     "number begun_at checked_at",
     "ended_at result until signals signal_name turn after_turn call_of error attempts checkpoint call_id fingerprints "
-    "timed_out",
+    "timed_out waits_for",
     sa.Index("rota_step_checked", "checked_at"),
     sa.Index("rota_step_call", "call_id"),
 )
@@ -252,7 +252,17 @@ order_place = _table(
 order_note = _numbered("order_note", "order_key")
 """`sched/store/postgres/schema.sql` explains `order_line`, `order_place` and `order_note`."""
 
-queue = _table("queue", "queue", "paused cap", "paused_by paused_reason paused_at")
+queue = _table("queue", "queue", "paused cap")
+pause = _table(
+    "pause",
+    "",
+    "",
+    "",
+    sa.Column("kind", sa.String(20), primary_key=True),
+    sa.Column("target", sa.String(110), primary_key=True),
+    *map(_column, ("paused_by", "paused_at", "paused_reason", "paused_until")),
+)
+"""All pauses (`sched/store/pauses.py`)."""
 handler = _table("handler", "name app", "queue args_schema options seen_at", "declarations")
 served = _table("served", "queue app", "seen_at")
 event = _table("event", "number", "type at queue", "job_id scheduled_for name handler tenant attempts reason")
@@ -267,8 +277,8 @@ recipient = _table(
 )
 job_end = _numbered("job_end", "job_id")
 """`sched/store/postgres/schema.sql` explains `recipient` and `job_end`."""
-limit = _table("limit", "name", "rules")
-"""Limits. `rules` has the fields of a `StoredLimit`."""
+limit = _table("limit", "name", "definition")
+"""Limits. `definition` has the fields of a `StoredLimit`, without its pause."""
 access = _table("access", "id", "username action", "handler queue tenant")
 member = _numbered(
     "member",
@@ -292,10 +302,12 @@ It has a table of its own, because each transaction that publishes or begins run
 RUN = [run.c[name] for name in Run._fields]
 """The columns of a `Run`, in order."""
 BACKFILLED = run.c.backfill.is_not(None)
+PUBLISHED = run.c.ready_at.is_(None) & run.c.waits_for.is_(None)
+"""Whether a live run needs no new message."""
 HAS_TURN = sa.or_(
-    run.c.state.in_(states_that(is_admitted)) & run.c.ready_at.is_(None),
+    run.c.state.in_(states_that(is_admitted)) & PUBLISHED,
     run.c.begun_at.is_not(None),
-    run.c.dispatch == GIVEN_TURN,
+    run.c.given_turn_at.is_not(None),
 )
 """Whether a backfilled run goes before the next tick of its schedule (`planning.Beside`)."""
 MAY_OVERTAKE = run.c.limits.is_not(None) | run.c.order_key.is_not(None)
@@ -308,27 +320,5 @@ def of_run(table: sa.Table, key: RunKey) -> sa.ColumnElement[bool]:
     return sa.and_(table.c.job_id == key.job_id, table.c.scheduled_for == key.scheduled_for)
 
 
-BEHIND, FOREVER = waits.BEHIND, waits.FOREVER
-
-
-def job_waits_for(what: waits.WaitsFor) -> sa.ColumnElement[bool]:
-    """The condition that a job waits for this, as `waits.waits_for` says."""
-    return sa.and_(job.c.next_run_at == waits.DUE[what])
-
-
 def job_is_waiting(columns: Any) -> sa.ColumnElement[bool]:
-    return sa.and_(columns.next_run_at.in_([waits.DUE[what] for what in waits.WAITING]), ~columns.paused)
-
-
-def run_waits_for(what: waits.WaitsFor) -> sa.ColumnElement[bool]:
-    return sa.and_(run.c.ready_at == waits.READY[what])
-
-
-def asleep(columns: Any) -> sa.ColumnElement[bool]:
-    """The condition for `Run.asleep`."""
-    return sa.and_(columns.state == "retrying", columns.retry_at == columns.claimed_at)
-
-
-def shown_state(columns: Any) -> sa.ColumnElement[str]:
-    """The state of a run in lists."""
-    return sa.case((asleep(columns), SLEEPING), else_=columns.state)
+    return sa.and_(columns.waits_for.in_([*waits.WAITING]), ~columns.paused)

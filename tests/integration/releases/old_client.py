@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import sqlalchemy as sa
 from rota import App, Client, NoRetry, NotMigrated, Retry, after, every
+from rota.sched.model.limits import PauseLimit, SetLimit
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.workers.simulated import SimulatedWorker
 
@@ -73,9 +74,13 @@ def write(client):
         "cancel a run": lambda: client.cancel("retrying"),
         "redrive": lambda: client.redrive("dead"),
         "discard": lambda: client.discard("dead"),
+        "pause a queue": lambda: client.pause_queue("kept"),
+        "resume a queue": lambda: client.resume_queue("kept"),
+        "set a limit": lambda: client.run(client.store.limits(SetLimit("tenant:acme", running=1))),
+        "pause a limit": lambda: client.run(client.store.limits(PauseLimit("tenant:acme", None, "ann"))),
+        "resume a limit": lambda: client.run(client.store.limits(PauseLimit("tenant:acme", 0, "ann"))),
+        "pause a key": lambda: client.run(client.store.limits(PauseLimit("queue:kept", 60, "ann", key="acme"))),
     }
-    if not sys.argv[2].startswith("postgresql"):  # there, it keeps its meaning and its statements
-        writes["pause a queue"] = lambda: client.pause_queue("kept")
     accepted = []
     for name, request in writes.items():
         try:

@@ -86,7 +86,7 @@ def groups_with_costs(
 
 
 def free_of(jobs: set[str], busy: Sequence[Any]) -> set[str]:
-    """The result of `free_jobs`. `busy` has the job of each run that is published or has begun, with its gates if it is held."""
+    """The result of `free_jobs`. `busy` has the job of each run that is published or has begun, with its gates if a limit holds it."""
     idle = jobs - {job for job, gates in busy if gates is None}
     return (idle - {job for job, _ in busy}) | {gates for job, gates in busy if job in idle and JOB + job in gates}
 

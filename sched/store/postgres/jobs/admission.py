@@ -20,13 +20,13 @@ from rota.sched.model.states import is_under_way, takes_slot
 from rota.sched.store.common.limits.admission import free_of
 from rota.sched.store.common.limits.find_turns import Bookmarks, look
 from rota.sched.store.lane_store import Admitted
+from rota.sched.store.pauses import split_state
 from rota.sched.store.postgres.fragments import (
     ALONE,
     FREE,
+    HELD,
     IDLE,
-    IS_HELD,
     LIVE_MEMBER,
-    NOT_HELD,
     SAME_RUN,
     array,
     gates,
@@ -35,7 +35,7 @@ from rota.sched.store.postgres.fragments import (
     state_that,
     tick,
 )
-from rota.sched.store.postgres.jobs.held import hold_paused
+from rota.sched.store.postgres.jobs.held import IS_NOTED, hold_paused
 from rota.sched.store.postgres.jobs.on_conflict import drop_stopped
 from rota.sched.store.postgres.jobs.overlap import NO_OWN_RUN
 from rota.sched.store.postgres.jobs.rates import NUMBERS
@@ -43,17 +43,17 @@ from rota.sched.store.transaction import Query, Steps, first_value
 lazy from rota.sched.store.postgres.jobs.base import Base
 
 # Counts the slots in use. `ready_at` is the time at which a scheduler is to publish a run. A run that has one takes no
-# slot: it is held, or waits to be published again.
+# slot, and neither does a run that has a `waits_for`.
 SLOTS = f"""
 select limits, state = 'running', count(*)::int, {tick("max(claimed_at)")} from rota.run
-where limits is not null and {NOT_HELD} and ready_at is null and {state_that(takes_slot)}
+where limits is not null and waits_for is null and ready_at is null and {state_that(takes_slot)}
 group by 1, 2
 """
 
 _COUNTED = f"""
 select g.limits, x.held, {tick("x.since")} from g cross join lateral (
   select count(*)::int as held, min(due_at) as since from (
-    select due_at from rota.run r where {IS_HELD} and r.limits = g.limits order by r.due_at limit %(most)s) r) x
+    select due_at from rota.run r where r.{HELD} and r.limits = g.limits order by r.due_at limit %(most)s) r) x
 where x.held > 0
 """
 
@@ -63,7 +63,7 @@ def _first_group(condition: str) -> str:
 
     With `min()`, the planner was seen to read all held runs.
     """
-    return f"(select r.limits from rota.run r where {IS_HELD} and {condition} order by r.limits limit 1)"
+    return f"(select r.limits from rota.run r where r.{HELD} and {condition} order by r.limits limit 1)"
 
 
 # This reads one index entry for each group, and then up to `most` of its runs.
@@ -75,6 +75,10 @@ with recursive g as (
   where g.limits is not null
 )
 {_COUNTED}"""
+
+PAUSED_GROUPS = f"""
+select limits, least(count(*), %(most)s)::int, {tick("min(due_at)")} from rota.run where waits_for = 'pause' group by limits
+"""
 
 # This reads one index entry for each group.
 BETWEEN = f"""
@@ -91,30 +95,32 @@ GROUPS_IN = f"with g(limits) as (select unnest(%(gates)s::text[])) {_COUNTED}"
 
 HELD_ARGUMENTS = f"""
 select g.limits, r.handler, {NUMBERS} from unnest(%(gates)s::text[]) g(limits) cross join lateral (
-  select handler, args, due_at from rota.run r where {IS_HELD} and r.limits = g.limits order by r.due_at limit %(most)s) r
+  select handler, args, due_at from rota.run r where r.{HELD} and r.limits = g.limits order by r.due_at limit %(most)s) r
 order by r.due_at
 """
 PUBLISHED_ARGUMENTS = f"""
 select limits, handler, {NUMBERS} from rota.run r
-where limits = any(%(gates)s::text[]) and {NOT_HELD} and ready_at is null and {IDLE}
+where limits = any(%(gates)s::text[]) and waits_for is null and ready_at is null and {IDLE}
 """
 
 WITHDRAW_GROUPS = f"""
 with x as materialized (
   select job_id as id, scheduled_for as tick from rota.run
-  where limits = any(%(gates)s::text[]) and {NOT_HELD} and ready_at is null and {IDLE}
+  where limits = any(%(gates)s::text[]) and waits_for is null and ready_at is null and {IDLE}
   order by 1, 2 for update skip locked
 )
-update rota.run r set ready_at = greatest(clock_timestamp(), r.retry_at), dispatch = 0, limits = null from x where {SAME_RUN}
+update rota.run r set ready_at = greatest(clock_timestamp(), r.retry_at), dispatch = null, limits = null from x where {SAME_RUN}
 """
 
+# An admission never pauses a limit. But it can close a breaker, which deletes the pause that has run out.
 STATES = """
-update rota.limits l set state = x.state from jsonb_each(%(states)s) x(name, state) where l.name = x.name and l.name = any(%(names)s)
+with closed as (delete from rota.pause where kind = 'limit' and target = any(%(unpaused)s::text[]))
+update rota.limits l set gauge_state = x.state from jsonb_each(%(states)s) x(name, state) where l.name = x.name and l.name = any(%(names)s)
 """
 
 AHEAD = f"""
 select count(*) from (
-  select from rota.run r where {IS_HELD} and limits = %(limits)s and due_at < %(due_at)s limit %(most)s) x
+  select from rota.run r where r.{HELD} and limits = %(limits)s and due_at < %(due_at)s limit %(most)s) x
 """
 
 # Locks jobs whose runs must not overlap, before one of their held runs starts. Returns the jobs that it could lock, and
@@ -122,15 +128,15 @@ select count(*) from (
 # goes before the runs that a backfill has added for past times.
 LOCK_JOBS = f"""
 with locked as materialized (
-  select id from rota.job j where id = any(%(ids)s::uuid[]) and not (held and not paused and {NO_OWN_RUN})
+  select id from rota.job j where id = any(%(ids)s::uuid[]) and (waits_for = 'limit' and not paused and {NO_OWN_RUN}) is not true
   order by id for update skip locked
 )
 select x.id::text from unnest(%(ids)s::uuid[]) x(id)
 where x.id in (select id from locked) or not exists (select from rota.job j where j.id = x.id)
 """
 BUSY_JOBS = f"""
-select job_id::text, case when state = 'held' then limits end from rota.run
-where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or begun_at is not null or state = 'waiting' and ready_at is null)
+select job_id::text, case when {HELD} then limits end from rota.run
+where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or begun_at is not null or state = 'waiting' and ready_at is null and waits_for is null)
 """
 
 
@@ -147,11 +153,11 @@ def _admit(order: str) -> str:
     return f"""
 with {LIVE_MEMBER},
 next as materialized (
-  select r.*, j.paused or exists (select from rota.paused_run p where p.job_id = r.id offset 0) as paused,
+  select r.*, j.paused or {IS_NOTED} as paused,
     coalesce(j.alone, strpos(r.limits, '["{JOB}' || r.id) > 0) as alone
   from me cross join unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
-    select ctid as place, job_id as id, scheduled_for as tick, queue, handler, tenant, args, predecessor, limits from rota.run r
-    where {IS_HELD} and r.limits = g.limits and {FREE}
+    select ctid as place, job_id, job_id as id, scheduled_for, queue, handler, tenant, args, predecessor, limits from rota.run r
+    where r.{HELD} and r.limits = g.limits and {FREE}
     order by {order} limit g.n) r
   left join lateral (select j.paused, {ALONE} as alone from rota.job j where j.id = r.id offset 0) j on true
 ),
@@ -159,8 +165,8 @@ next as materialized (
 turn as materialized (
   select place, paused, limits, coalesce({gates("next", "id", "alone", batch=True)} = limits collate "C", false) as starts from next
 )
-update rota.run r set state = 'waiting', dispatch = case when x.starts then nextval('rota.number') else 0 end,
-  scheduler = %(member)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,
+update rota.run r set state = 'waiting', waits_for = null, dispatch = case when x.starts then nextval('rota.number') end,
+  given_turn_at = null, scheduler = %(member)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,
   ready_at = case when not x.starts then clock_timestamp() end, limits = case when x.starts then r.limits end,
   paced = x.limits = any(%(paced)s::text[])
 from turn x where r.ctid = x.place and {FREE}
@@ -178,7 +184,8 @@ def occupied() -> Steps[list[Slot]]:
 
 
 def held_groups(most: int) -> Steps[list[HeldGroup]]:
-    return [HeldGroup(*row) for row in (yield Query(GROUPS, {"most": most}))]
+    paused = [HeldGroup(*row)._replace(paused=True) for row in (yield Query(PAUSED_GROUPS, {"most": most}))]
+    return [HeldGroup(*row) for row in (yield Query(GROUPS, {"most": most}))] + paused
 
 
 def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
@@ -222,6 +229,8 @@ def admit(  # noqa: PLR0913, PLR0917 - as `LaneStore` declares it
     paused = yield from hold_paused([Dispatch(*run) for _, *run, doubtful in rows if doubtful and run[0]])
     found = [run for run in given if (run.job_id, run.scheduled_for) not in paused]
     if states := turns.states_after(given[run] for run in found):
-        yield Query(STATES, {"states": Jsonb(dict(states)), "names": list(states)})
+        rests = Jsonb({name: split_state(state)[0] for name, state in states.items()})
+        unpaused = [name for name, state in states.items() if "until" not in state]
+        yield Query(STATES, {"states": rests, "names": list(states), "unpaused": unpaused})
     wait = 0.0 if len(found) < len(rows) or len(rows) >= most else turns.wait
     return Admitted(found, wait, any_ready=len(given) < len(rows))

@@ -2,15 +2,15 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
+from typing import Any
 
 from psycopg.types.json import Jsonb
 from rota.sched.model.limits import JOB, StoredLimit
-from rota.sched.model.limits.held import PAUSED_PREFIX
 from rota.sched.store.common.limits.renew_gates import Progress
+from rota.sched.store.pauses import StoredPause, joined_state, split_state
 from rota.sched.store.postgres.fragments import (
     ALIVE,
     HELD,
-    IS_HELD,
     SAME_RUN,
     WAKE_CHANNEL,
     alone,
@@ -19,15 +19,18 @@ from rota.sched.store.postgres.fragments import (
     key_of,
     tick,
 )
+from rota.sched.store.postgres.jobs.pauses import FIELDS, write_pauses
 from rota.sched.store.transaction import Query, Steps, first_value
 lazy from rota.sched.model.limits.admission import HeldGroup
 
 LOCK = "select clock_timestamp() from rota.duty where name = 'turns' for update"
-LIMITS = "select name, handlers, code, own, state from rota.limits"
+LIMITS = f"""
+select name, handlers, code, own, gauge_state,
+  (select array[{FIELDS}] from rota.pause p where p.kind = 'limit' and p.target = l.name) from rota.limits l"""
 WRITE = """
-insert into rota.limits (name, handlers, key, code, own, state) values (%s, %s, %s, %s, %s, %s)
+insert into rota.limits (name, handlers, key, code, own, gauge_state) values (%s, %s, %s, %s, %s, %s)
 on conflict (name) do update set handlers = excluded.handlers, key = excluded.key, code = excluded.code, own = excluded.own,
-  state = excluded.state
+  gauge_state = excluded.gauge_state
 """
 
 # A scheduler locks its own row while it *claims* due jobs, that is, turns them into runs. So CLAIMS waits for the
@@ -39,7 +42,7 @@ CLAIMS = "select id from rota.member where kind = 'scheduler' and state = 'live'
 WITHDRAW = f"""
 with x as materialized (
   select r.job_id as id, r.scheduled_for as tick, queue, handler, tenant, args, predecessor, state = 'running' as runs from rota.run r
-  where r.{ALIVE} and (r.ready_at is null or r.dispatch <> 0) and (exists (
+  where r.{ALIVE} and (r.ready_at is null or r.dispatch is not null) and (exists (
     select from rota.limits l where {covers("r")}
       and (l.name = %(name)s or strpos(coalesce(r.limits, ''), jsonb_build_array(l.name, {key_of("r")})::text) = 0))
     or r.limits is not null and exists (
@@ -48,7 +51,7 @@ with x as materialized (
   order by 1, 2 for update skip locked
 )
 update rota.run r set ready_at = case when not x.runs then greatest(clock_timestamp(), r.retry_at) end,
-  dispatch = case when x.runs then r.dispatch else 0 end, limits = case when x.runs then {gates("x", "x.id", alone("x"))} end
+  dispatch = case when x.runs then r.dispatch end, limits = case when x.runs then {gates("x", "x.id", alone("x"))} end
 from x where {SAME_RUN}
 """
 
@@ -62,12 +65,12 @@ on conflict (only_row) do update set after_job = excluded.after_job, after_tick 
 """
 REQUEST_RENEWAL = "insert into rota.regating (again) values (true) on conflict (only_row) do update set again = true"
 
-_RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.predecessor, r.limits, r.state"
+_RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.predecessor, r.limits, r.state, r.waits_for"
 _OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limits collate "C\""""
 
 # Renews the gates of one batch of held runs. It skips paused runs, which get their gates when they are resumed. A run
 # that is no longer held gets `claimed_at` set to now, because the search for stuck runs skips old claims (ALIVE in
-# fragments.py). With a test of `ready_at` instead of `state`, the planner was seen to read the whole index run_held for
+# fragments.py). With a test of `waits_for` instead of `state`, the planner was seen to read the whole index run_held for
 # each run.
 REGATE = f"""
 with portion as materialized (
@@ -75,19 +78,19 @@ with portion as materialized (
   order by 1, 2 limit %(most)s
 ),
 outdated as materialized (
-  select id, tick from portion x where case when state = 'held' and not starts_with(limits, '{PAUSED_PREFIX}') then {_OUTDATED} end
+  select id, tick from portion x where case when state = 'held' and waits_for is distinct from 'pause' then {_OUTDATED} end
 ),
 locked as materialized (
   select r.* from outdated x cross join lateral (
     select {_RUN}, r.due_at from rota.run r
-    where {SAME_RUN} and r.state = 'held' and not starts_with(r.limits, '{PAUSED_PREFIX}') for update skip locked) r
+    where {SAME_RUN} and r.state = 'held' and r.waits_for is distinct from 'pause' for update skip locked) r
 ),
 renewed as materialized (
   select id, tick, {gates("x", "x.id", alone("x"))} as limits, clock_timestamp() as at from locked x order by due_at, id
 ),
 written as (
   update rota.run r set limits = x.limits, state = case when x.limits is null then 'waiting' else 'held' end,
-    ready_at = case when x.limits is null then x.at else {HELD} end,
+    ready_at = case when x.limits is null then x.at end, waits_for = case when x.limits is not null then 'limit' end,
     claimed_at = case when x.limits is null then x.at else r.claimed_at end
   from renewed x where {SAME_RUN}
 )
@@ -98,7 +101,7 @@ _FIRST = ("00000000-0000-0000-0000-000000000000", "-infinity")
 
 OUTDATED = f"""
 select distinct x.limits from unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
-  select {_RUN} from rota.run r where {IS_HELD} and r.limits = g.limits order by r.due_at limit g.n) x
+  select {_RUN} from rota.run r where r.{HELD} and r.limits = g.limits order by r.due_at limit g.n) x
 where {_OUTDATED}
 """
 
@@ -113,18 +116,28 @@ def lock_turns() -> Steps[datetime]:
 
 
 def known_limits() -> Steps[dict[str, StoredLimit]]:
-    return {name: StoredLimit(name, *rest) for name, *rest in (yield Query(LIMITS))}
+    return _by_name((yield Query(LIMITS)))
 
 
 def named_limits(names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
     rows = (yield Query(f"{LIMITS} where name = any(%s::text[])", [list(names)])) if names else []
-    return {name: StoredLimit(name, *rest) for name, *rest in rows}
+    return _by_name(rows)
+
+
+def _by_name(rows: Sequence[Any]) -> dict[str, StoredLimit]:
+    return {
+        name: StoredLimit(name, handlers, code, own, joined_state(state, pause and StoredPause(*pause)))
+        for name, handlers, code, own, state, pause in rows
+    }
 
 
 def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:
+    pauses = {}
     for name, limit in sorted(limits.items()):
-        rules = (Jsonb(dict(each)) for each in (limit.code, limit.own, limit.state))
+        state, pauses[name] = split_state(limit.state)
+        rules = (Jsonb(dict(each)) for each in (limit.code, limit.own, state))
         yield Query(WRITE, [name, list(limit.handlers), limit.key, *rules])
+    yield from write_pauses("limit", pauses)
     if useless := [name for name, limit in limits.items() if limit.useless]:
         yield Query("delete from rota.limits where name = any(%s)", [useless])
 

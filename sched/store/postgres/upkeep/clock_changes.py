@@ -13,7 +13,8 @@ from uuid import UUID
 
 from rota.sched.base.durations import count_text, rough_text
 from rota.sched.model.planning import not_computed
-from rota.sched.store.postgres.fragments import ASLEEP, SAME_RUN, run_waits_for
+from rota.sched.store.postgres.fragments import ASLEEP, SAME_RUN
+from rota.sched.store.postgres.jobs import pauses
 from rota.sched.store.postgres.jobs.changes import WAKE
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.timing.recompute import MOST_RAN, corrected
@@ -63,8 +64,12 @@ update rota.job set scheduled_for = %(tick)s, next_run_at = %(due)s, zone_data =
 where id = %(id)s
 """
 
-BROKEN = """
-update rota.job set paused = true, paused_reason = coalesce(paused_reason, %(reason)s), zone_data = %(release)s where id = %(id)s
+BROKEN = f"""
+with explained as (
+  {pauses.INSERT} select 'job', id::text, {pauses.of_job("j", "paused_by")}, {pauses.of_job("j", "paused_at")},
+    coalesce({pauses.of_job("j", "paused_reason")}, %(reason)s), null from rota.job j where id = %(id)s {pauses.REPLACING}
+)
+update rota.job set paused = true, zone_data = %(release)s where id = %(id)s
 """
 
 # Corrects the times of live runs after the clock was set back. A retry keeps its backoff, counted from now. Its message
@@ -73,7 +78,7 @@ RUNS = f"""
 with x as materialized (
   select job_id as id, scheduled_for as tick, clock_timestamp() as now,
     greatest(begun_at, (jsonb_path_query_array(errors, '$[*] ? (!(@.type == "MessageLost")).at') ->> -1)::timestamptz) as failed
-  from rota.run where greatest(claimed_at, dispatched_at, ready_at, retry_at) > clock_timestamp() and ({ASLEEP}) is not true
+  from rota.run where greatest(claimed_at, dispatched_at, ready_at, retry_at) > clock_timestamp() and not {ASLEEP}
   order by 1, 2 for update skip locked
 ),
 y as materialized (
@@ -83,7 +88,7 @@ y as materialized (
 update rota.run r set claimed_at = least(r.claimed_at, x.now),
   dispatched_at = case when r.dispatched_at is not null then least(r.dispatched_at, x.now) end,
   retry_at = case when x.wrong then x.again else r.retry_at end,
-  ready_at = case when x.wrong then x.again when r.state = 'waiting' and r.ready_at > x.now and not {run_waits_for("turn", "r")} then x.now else r.ready_at end
+  ready_at = case when x.wrong then x.again when r.state = 'waiting' and r.ready_at > x.now then x.now else r.ready_at end
 from y x where {SAME_RUN}
 """
 

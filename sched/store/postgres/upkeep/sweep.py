@@ -24,12 +24,10 @@ from rota.sched.store.postgres.fragments import (
     DEATH,
     EXPIRED,
     IDLE,
-    NOT_HELD,
     PENDING,
     SAME_RUN,
     WAKE_CHANNEL,
     deaths,
-    run_waits_for,
     tick,
     with_error,
 )
@@ -83,7 +81,7 @@ took as (
     low = case when turn.scan then least({_SETTLED}, (
       select r.claimed_at from rota.run r
       where r.claimed_at >= case when turn.low <= {_SETTLED} then turn.low else '-infinity' end and r.claimed_at < {_SETTLED}
-        and r.{NOT_HELD}
+        and r.waits_for is null
       order by r.claimed_at limit 1)) else d.low end
   from turn where d.name = 'recovery'
 )
@@ -143,7 +141,7 @@ alive as materialized (
   where r.{ALIVE}
   union all
   select job_id, scheduled_for, dispatch, fence, losses, cancel_requested, 'expire' from rota.run
-  where {run_waits_for("limit")} and expires_at <= clock_timestamp()
+  where waits_for in ('limit', 'pause') and expires_at <= clock_timestamp()
 )
 select job_id::text, scheduled_for, dispatch, fence, why, losses, cancel_requested
 from alive where why is not null order by alive.job_id, scheduled_for limit {PORTION}
@@ -190,7 +188,7 @@ _WORKER_GONE = f"(case when {_DRAINED} then {_WORKER_STOPPED} else {_WORKER_LOST
 # message must not begin it any more.
 REQUEUE = f"""{_LIVES_ON}
 update rota.run r set state = 'waiting', owner = null, fence = null, losses = losses + (not {_DRAINED})::int, attempt = attempt - 1,
-  dispatch = case when r.limits is null then r.dispatch else 0 end,
+  dispatch = case when r.limits is null then r.dispatch end,
   errors = {with_error("r.errors", _WORKER_GONE)}, ready_at = clock_timestamp() from x where {SAME_RUN} returning 1
 """
 
@@ -210,7 +208,7 @@ select {DEATH} from died
 _MESSAGE_LOST = "jsonb_build_object('attempt', r.attempt + 1, 'type', 'MessageLost', 'message', %(lost_message)s::text, 'interruption', true)"
 READY = f"""{_locked(_WAITING)}
 update rota.run r set ready_at = least(r.ready_at, greatest(clock_timestamp(), r.retry_at)),
-  dispatch = case when r.limits is null and not %(moved)s then r.dispatch else 0 end,
+  dispatch = case when r.limits is null and not %(moved)s then r.dispatch end,
   errors = {with_error("r.errors", _MESSAGE_LOST)}, audits = least(r.audits + %(doubts)s, {DOUBTS}) from x where {SAME_RUN} returning 1
 """
 
