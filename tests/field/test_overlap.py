@@ -45,7 +45,7 @@ def states(field: Field, job_id: str) -> list[str]:
 
 def waits(field: Field, job_id: str) -> bool:
     """Whether a tick of this schedule waits for a run to end."""
-    return bool(field.value("select held from rota.job where id = %s", job_id))
+    return bool(field.value("select waits_for = 'limit' from rota.job where id = %s", job_id))
 
 
 def accounted(field: Field, job_id: str) -> tuple[list[datetime], dict[datetime, str]]:

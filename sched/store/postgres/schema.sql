@@ -333,14 +333,14 @@ create table rota.regating (                -- one row while schedulers apply a 
 );
 
 create table rota.access (                  -- the rights of AMQP users
-  username text not null,                   -- an AMQP user, or * for every sender
+  amqp_user text not null,                  -- an AMQP user, or * for every sender
   action text not null constraint access_action check (action in ('submit', 'change', 'redrive')),
   handler text,                             -- null matches every handler except rota_command, which runs shell commands
   queue text,                               -- null for all
   tenant text                               -- null for all, empty for jobs without a tenant
 );
 alter table rota.access replica identity full;
-create unique index access_once on rota.access (username, action, coalesce(handler, ''), coalesce(queue, ''), coalesce(tenant, '*'));
+create unique index access_once on rota.access (amqp_user, action, coalesce(handler, ''), coalesce(queue, ''), coalesce(tenant, '*'));
 
 create table rota.expected (                -- schedules whose policy has an `expect`
   job_id uuid primary key,
@@ -647,7 +647,7 @@ create index signal_unread on rota.signal (job_id) where follows and taken_by is
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0907');
+insert into rota.migration values ('0908');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
-insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant
+insert into rota.access (amqp_user, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

@@ -26,7 +26,7 @@ def access(allow: Sequence[Right] = (), revoke: Sequence[Right] = ()) -> Steps[l
 
 def all_rights() -> Steps[list[Right]]:
     a = t.access.c
-    return [Right(*row) for row in (yield Query(sa.select(a.username, a.action, a.handler, a.queue, a.tenant)))]
+    return [Right(*row) for row in (yield Query(sa.select(a.amqp_user, a.action, a.handler, a.queue, a.tenant)))]
 
 
 def allowed(sender: Sender | None, job: Any) -> Steps[bool]:

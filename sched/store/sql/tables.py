@@ -44,7 +44,7 @@ _TYPES = {
     **dict.fromkeys(("fingerprints", "start"), _JSON),
     "version_num": sa.String(32),
     "limits": sa.String(GATES_LIMIT),
-    **dict.fromkeys(("handler", "username", "reported_handler"), sa.String(255)),
+    **dict.fromkeys(("handler", "amqp_user", "reported_handler"), sa.String(255)),
     **dict.fromkeys(
         ("args", "policy", "schedule", "errors", "lineage", "result", "checkpoint", "stats", "changes"), _JSON
     ),
@@ -100,7 +100,7 @@ def json_text(value: Any) -> str | None:
 
 def right_row(right: Right) -> dict[str, str | None]:
     """The row of a right in `access`. Its id is a hash, so that a right exists only once."""
-    names = ("username", "action", "handler", "queue", "tenant")
+    names = ("amqp_user", "action", "handler", "queue", "tenant")
     return {"id": hashlib.sha256(json.dumps(right).encode()).hexdigest()[:36], **dict(zip(names, right, strict=True))}
 
 
@@ -279,7 +279,7 @@ job_end = _numbered("job_end", "job_id")
 """`sched/store/postgres/schema.sql` explains `recipient` and `job_end`."""
 limit = _table("limit", "name", "definition")
 """Limits. `definition` has the fields of a `StoredLimit`, without its pause."""
-access = _table("access", "id", "username action", "handler queue tenant")
+access = _table("access", "id", "amqp_user action", "handler queue tenant")
 member = _numbered(
     "member",
     "kind state host pid lease_s started_at beat_at watermark stats",

@@ -29,7 +29,7 @@ def rota(house, broker_url, store_url):
     """The parts of a scheduler that take commands and publish notices. The test ends the runs, and says when to publish."""
     house.run(house.store.announce([HandlerRow("send", "shop", "mail", SCHEMA)], ["mail"]))
     house.bed.sql(
-        "insert into rota.access (username, action, tenant) values ('*', 'submit', '') on conflict do nothing"
+        "insert into rota.access (amqp_user, action, tenant) values ('*', 'submit', '') on conflict do nothing"
     )
     member, worker = (
         house.run(house.store.join(NewMember(kind, "host", 1, "test"))) for kind in ("scheduler", "worker")

@@ -68,6 +68,7 @@ async def test_parked_messages_are_listed_replayed_and_dropped(store_url, broker
         service.publish(b"secret", message_id="m2", reply=False)
         await until_async(lambda: ready(broker_url, PARKED) == 2, "both to be parked")
         service.channel.basic_publish("rota.submit", "job.sumbit", b"{}")
+        await until_async(lambda: ready(broker_url, PARKED) == 3, "the third to be parked")
         service.channel.basic_publish(*delay_route(1, "gone"), b"{}", pika.BasicProperties(message_id="77"))
         await until_async(lambda: ready(broker_url, PARKED) == 4, "all to be parked")
 

@@ -23,7 +23,7 @@ def may(row: str, needs: str = "%(needs)s::text[]", user: str = "%(user)s::text"
     select from unnest({needs}) need(action)
     where not (need.action <> 'submit' and {row}.handler <> '{SHELL}' and {row}.submitter is not distinct from {user})
       and not exists (
-        select from rota.access a where a.username in ({user}, '*') and a.action = need.action
+        select from rota.access a where a.amqp_user in ({user}, '*') and a.action = need.action
           and coalesce(a.handler = {row}.handler, {row}.handler <> '{SHELL}')
           and coalesce(a.queue = {row}.queue, true) and coalesce(a.tenant = coalesce({row}.tenant, ''), true))))"""
 
@@ -42,7 +42,7 @@ from unnest(%(submitters)s::text[], %(handlers)s::text[], %(queues)s::text[], %(
 where not (exists (select from rota.queue q where q.name = x.queue) and {_ALLOWED})
 """
 
-_COLUMNS = "username, action, handler, queue, tenant"
+_COLUMNS = "amqp_user, action, handler, queue, tenant"
 _ENTRIES = (
     "unnest(%(users)s::text[], %(actions)s::text[], %(handlers)s::text[], %(queues)s::text[], %(tenants)s::text[])"
 )
@@ -50,7 +50,7 @@ RIGHTS = f"select {_COLUMNS} from rota.access order by {_COLUMNS}"
 ALLOW = f"insert into rota.access ({_COLUMNS}) select * from {_ENTRIES} on conflict do nothing returning {_COLUMNS}"
 REVOKE = f"""
 delete from rota.access using {_ENTRIES} x(u, a, h, q, t)
-where username = u and action = a and coalesce(handler = h, h is null) and coalesce(queue = q, q is null)
+where amqp_user = u and action = a and coalesce(handler = h, h is null) and coalesce(queue = q, q is null)
   and coalesce(tenant = t, t is null)
 returning {_COLUMNS}
 """
