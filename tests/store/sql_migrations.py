@@ -166,7 +166,10 @@ def test_every_sender_may_submit_to_a_new_store_until_the_right_is_revoked(new_u
 @pytest.mark.parametrize("own", [[], [Right("ops", "redrive")]])
 def test_only_a_store_without_rights_gets_the_default_one(new_url, own, caplog):
     with opened(new_url(), Released) as house:
-        house.run(house.store.access(allow=own))
+        with house.store._engine.begin() as connection:
+            insert = sa.text("insert into rota_access values (:id, :amqp_user, :action, :handler, :queue, :tenant)")
+            for right in own:
+                connection.execute(insert, t.right_row(right))
         SqlStore.migrate(house.store)
         assert house.run(house.store.access()) == (own or [DEFAULT])
         assert ("every AMQP sender may now submit" in caplog.text) == (not own)
