@@ -81,14 +81,9 @@ def test_the_axis_of_a_chart_does_not_depend_on_the_words_of_its_bars():
     assert ("<span>09:30</span>" in chart, "09:30 UTC: runs: 7" in chart) == (True, True)
 
 
-def test_one_module_of_the_model_and_one_of_each_store_know_the_times_that_stand_for_waiting():
-    times, found = {"FOREVER", "BEHIND", "HELD"}, set()
-    for path, node in nodes("sched", "workers", "cli"):
-        imports = getattr(node, "module", None) == "rota.sched.model.waits" and {a.name for a in node.names} & times
-        reads = isinstance(node, ast.Attribute) and ast.unparse(node.value) == "waits" and node.attr in times
-        if imports or reads or any(re.search(r"9999-12-\d\d[T ]00", text) for text in texts(node)):
-            found.add(path)
-    assert found == {"sched/model/waits.py"}
+def test_no_date_stands_for_waiting():
+    constants = ((path, text) for path, node in nodes("sched", "workers", "cli") for text in texts(node))
+    assert {path for path, text in constants if re.search(r"9999-12-\d\d[T ]00", text)} == set()
 
 
 def test_the_reference_has_exactly_the_codes_that_explain_gives():
