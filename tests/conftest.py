@@ -240,8 +240,9 @@ _EXISTS = "select to_regclass(%s)"
 def grant_rights(url: str) -> None:
     """Runs the documented grants that follow each migration."""
     with psycopg.connect(trust.as_role("owner", url)) as connection:
+        pauses = "rota.pause " if connection.execute(_EXISTS, ["rota.pause"]).fetchone()[0] else "rota.paused_run "
         for kind in ("worker", "client", "reader"):
-            for line in trust.grants(kind).splitlines():
+            for line in trust.grants(kind).replace("rota.pause ", pauses).splitlines():
                 if (
                     not (one := re.search(r" on (rota\.\w+)", line))
                     or connection.execute(_EXISTS, one.groups()).fetchone()[0]

@@ -54,7 +54,7 @@ COMMITS = {
     "dispatch": "dispatch = case when x.limits is null",
     "begin": "set state = 'running', owner",
     "finish": "from gone where outcome <> 'dead'",
-    "retry": "dispatch = case when x.again",
+    "retry": "dispatch = case when not x.again",
 }
 """Text in the statements of each kind of transaction, to recognize it."""
 
