@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import psycopg
 import pytest
@@ -55,6 +56,15 @@ def test_two_callers_hear_of_a_result(house, waits):
     until(lambda: house.sql(WATCHERS))
     end(house, run, result="7")
     assert [each.result(BOUND) for each in waiting] == [7, 7]
+
+
+def test_a_caller_that_comes_after_the_notification_looks_again(house):
+    *_, run = house.started()
+    first, second = threading.Event(), threading.Event()
+    with closing(house.store.end_watcher()) as watcher, watcher.watching(run.key.job_id, first.set):
+        assert first.wait(BOUND)
+        with watcher.watching(run.key.job_id, second.set):
+            assert second.wait(BOUND)
 
 
 def test_a_caller_hears_again_after_its_connection_is_lost(house, waits):

@@ -60,6 +60,8 @@ class EndWatcher(Watcher):
         Also calls it when listening starts or restarts, because the run may have ended before then.
         """
         with self._lock:
+            if job_id in self._callers:  # the others may have heard of the end already
+                hear()
             self._callers.setdefault(job_id, []).append(hear)
             self._linger = IDLE_SECONDS
             if self._thread is None and time.monotonic() >= self._again_at:
