@@ -55,6 +55,7 @@ def test_the_tables_hold_all_characters_and_tell_their_case_apart(house, inherit
     if inherited:
         house.run(execute(sa.text("alter table rota_job convert to character set latin1")))
         house.run(execute(sa.text("drop table rota_migration")))
+        house.run(execute(sa.text("alter table rota_access rename column amqp_user to username")))
         house.store.migrate()
     (ref,) = house.submit(house.job(args='{"city":"Łódź 🚀"}', tenant="acme"))
     assert house.future(ref.id)["args"] == {"city": "Łódź 🚀"}
