@@ -115,6 +115,9 @@ class Statements(Protocol):
     def jobs_between(self, span: IdRange) -> Steps[Sequence[str]]:
         """Up to five ids of jobs in this range, in order. Also finds jobs that have ended, by their runs."""
 
+    def tenant_of(self, job_id: str) -> Steps[str | None]:
+        """The tenant of a job, also of one that has ended. None if it has none, or if the job is unknown."""
+
     def permitted(self, sender: Sender | None, job_id: str) -> Steps[bool]:
         """Whether the sender has the required rights on a job or on any of its remaining runs."""
 

@@ -20,7 +20,9 @@ lazy from rota.sched.model.access import Sender
 lazy from rota.sched.store.protocol import Store
 
 
-def find_job(store: Store, text: str, sender: Sender | None = None, *, tasks: bool = True) -> Steps[str]:
+def find_job(
+    store: Store, text: str, sender: Sender | None = None, *, tasks: bool = True, tenant: str | None = None
+) -> Steps[str]:
     """The full id of the job that `text` identifies: a full id, a name or an idempotency key.
 
     `key:KEY` finds a key that is also the name or the id of another job.
@@ -28,6 +30,7 @@ def find_job(store: Store, text: str, sender: Sender | None = None, *, tasks: bo
     Raises NotFound.
 
     tasks: the text may be the id of a hosted task. False saves a statement.
+    tenant: only the jobs of this tenant count.
     """
     if sender is not None:
         return (yield from _find_for(store, text, sender))
@@ -38,6 +41,8 @@ def find_job(store: Store, text: str, sender: Sender | None = None, *, tasks: bo
         ids = yield from (_jobs_of_task(store, text) if tasks else store.jobs_with_key(text))
     if not ids and text.startswith("key:"):
         ids = yield from store.jobs_with_key(text.removeprefix("key:"))
+    if ids and tenant is not None and (yield from store.tenant_of(ids[0])) != tenant:
+        ids = []
     if not ids:
         if tasks and (own := name_of(text)) != text and (yield from store.jobs_named(own)):
             raise NotFound(f"there is no job {text!r}, because names have only letters, digits, _ and -: use {own!r}")

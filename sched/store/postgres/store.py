@@ -292,6 +292,7 @@ class PostgresStore(Base):
 
     jobs_named = static(lambda: find_job.jobs_named)
     jobs_with_key = static(lambda: find_job.jobs_with_key)
+    tenant_of = static(lambda: find_job.tenant_of)
     jobs_between = static(lambda: find_job.jobs_between)
 
     find = method(lambda: lists.find)

@@ -6,9 +6,14 @@ import sqlalchemy as sa
 from rota.sched.base.durations import shifted
 from rota.sched.model.job import KEY_SECONDS
 from rota.sched.store.sql import tables as t
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Query, Steps, first_value
 lazy from rota.sched.base.ids import IdRange
 lazy from rota.sched.store.sql.base import Base
+
+
+def tenant_of(job_id: str) -> Steps[str | None]:
+    stored = sa.select(t.job.c.tenant).where(t.job.c.id == job_id)
+    return first_value(sa.union_all(stored, sa.select(t.run.c.tenant).where(t.run.c.job_id == job_id)).limit(1))
 
 
 def jobs_named(name: str) -> Steps[list[str]]:

@@ -1,7 +1,7 @@
 """Statements that find the job which a user names (`sched/store/common/find_job.py`)."""
 
 from rota.sched.store.postgres.jobs.access import PLACES
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Query, Steps, first_value
 lazy from rota.sched.base.ids import IdRange
 
 
@@ -19,6 +19,13 @@ order by rank limit 1
 """
 
 FIND = f"select distinct id::text from ({' union all '.join(_ends(*place) for place in PLACES)}) x order by 1 limit 5"
+
+_TENANTS = (f"(select tenant from rota.{table} where {column} = %(id)s limit 1)" for table, column in PLACES)
+TENANT = f"{' union all '.join(_TENANTS)} limit 1"
+
+
+def tenant_of(job_id: str) -> Steps[str | None]:
+    return first_value(TENANT, {"id": job_id})
 
 
 def jobs_named(name: str) -> Steps[list[str]]:
