@@ -17,7 +17,7 @@ from typing import Any, get_args
 
 import typer
 from rota.cli import id_prefixes
-from rota.cli.options import JSON, MAY_BE_EMPTY, STORE
+from rota.cli.options import JSON, MAY_BE_EMPTY, STORE, TENANT
 from rota.cli.render import output
 from rota.sched.base import user_warnings
 from rota.sched.base.arguments import check_filled, check_storable, quoted
@@ -161,6 +161,9 @@ def command(
             for each in own.values()
             if each.name not in {*shared, "client"} and each.kind != Parameter.VAR_KEYWORD
         ]
+        kinds = {**{each.name: each.annotation for each in parameters}, **shared}
+        if chooses := "tenant" not in kinds and any(map(id_prefixes.is_job_argument, kinds.values())):
+            shared = {**TENANT, **shared}
         for name, kind in shared.items():
             default = False if get_args(kind)[0] is bool else None
             parameters.append(Parameter(name, Parameter.KEYWORD_ONLY, default=default, annotation=kind))
@@ -182,6 +185,8 @@ def command(
             remedy = None if values.get("dry_run") else AFTER_CTRL_C.get(path)
             try:
                 values |= _with_full_ids(line, values, None if reads or values.get("dry_run") else path)
+                if chooses:
+                    del values["tenant"]
                 with (
                     output.only_json(restore=line.obj != WHOLE_PROCESS) if json else nullcontext() as results,
                     on_ctrl_c(remedy and f"{UNKNOWN}: {remedy}"),
@@ -226,17 +231,27 @@ def _refuse_empty(line: typer.Context, values: Mapping[str, Any]) -> None:
 
 
 def _with_full_ids(line: typer.Context, values: Mapping[str, Any], change: str | None) -> dict[str, Any]:
-    """Returns the options and arguments that name jobs, with the full id for each start of one."""
+    """Returns the options and arguments that name jobs, with the full id for each start of one.
+
+    If the command works on the named jobs, --tenant says whose names and keys these are. It is then no filter.
+    """
 
     def full(target: str) -> str:
-        if not id_prefixes.may_be_prefix(target):
+        if tenant is None and not id_prefixes.may_be_prefix(target):
             return target
         with client(values.get("store")) as opened:
+            if tenant is not None:
+                return id_prefixes.of_tenant(opened, target, tenant, change)
             return id_prefixes.completed(opened, target, change)
 
-    named = {each.name for each in line.command.params if each.metavar in id_prefixes.METAVARS}
-    given = {name: value for name, value in values.items() if name in named and value}
-    return {name: full(value) if isinstance(value, str) else [*map(full, value)] for name, value in given.items()}
+    named = [
+        each for each in line.command.params if each.metavar in id_prefixes.METAVARS and values.get(each.name or "")
+    ]
+    given = {str(each.name): values[str(each.name)] for each in named}
+    targeted = any(each.param_type_name == "argument" or each.name == "members_of" for each in named)
+    tenant = values.get("tenant") if targeted else None
+    found = {name: full(value) if isinstance(value, str) else [*map(full, value)] for name, value in given.items()}
+    return found if tenant is None else {**found, "tenant": None}
 
 
 DEV_FOLDER, DEV_FILE = ".rota", "dev.db"

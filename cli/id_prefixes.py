@@ -1,15 +1,36 @@
-"""Lets a person type the start of a job's id. A program cannot, because a job key without a job may start another job's id."""
+"""Finds the full id of a job that a person has typed: by the start of its id, or by its name or key and --tenant.
+
+A program cannot give the start of an id, because a job key without a job may start another job's id.
+"""
 
 import sys
+from typing import get_args
 
 import typer
-from rota.sched.base.errors import Refused
-from rota.sched.base.ids import id_range, split_run
+from rota.sched.base.errors import NotFound, Refused
+from rota.sched.base.ids import check_name, id_range, split_run
+from typer.models import ArgumentInfo
 lazy from rota.sched.client.client import Client
-lazy from rota.sched.store.common.find_job import job_by_prefix
+lazy from rota.sched.store.common.find_job import job_by_prefix, job_of_tenant
 
 METAVARS = {"ID", "JOB", "RUN"}
 """The options and arguments that have one of these placeholders name a job or a run."""
+
+
+def is_job_argument(annotation: object) -> bool:
+    """Whether a command's parameter with this annotation is an argument that names a job or a run."""
+    return any(isinstance(each, ArgumentInfo) and each.metavar in METAVARS for each in get_args(annotation))
+
+
+def of_tenant(client: Client, target: str, tenant: str, change: str | None) -> str:
+    """Returns a tenant's job or run with its full id."""
+    check_name(tenant, "--tenant")
+    try:
+        return client.run(job_of_tenant(client.store, target, tenant))
+    except NotFound as error:
+        if may_be_prefix(target) and (full := completed(client, target, change)) != target:
+            return of_tenant(client, full, tenant, change)
+        raise NotFound(f"tenant {tenant}: {error}") from None
 
 
 def may_be_prefix(target: str) -> bool:

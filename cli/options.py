@@ -125,6 +125,7 @@ def _rate(value: str | None) -> float | None:
 
 
 STORE = {"store": text("The store. Default: ROTA_STORE, or that of `rota dev` in this folder.", "URL")}
+TENANT = {"tenant": text("Look for the job only in this tenant.", "TENANT")}
 BROKER = {
     "broker": text("The broker: a URL of RabbitMQ, or `store`. Default: ROTA_BROKER, or else the store.", "URL"),
     "namespace": text("The namespace in the broker's vhost. Default: ROTA_NAMESPACE.", "NAME"),

@@ -186,10 +186,10 @@ class _Spool:
         """A description of the first such row, for the warning."""
 
     def add(self, number: int, job: NewJob, content: object) -> None:
-        """Raises UsageError if an earlier row has the same key or name, but another job."""
+        """Raises UsageError if an earlier row has the same tenant and key or name, but another job."""
         if job.key or job.name:
             what = f"job key {job.key!r}" if job.key else f"name {job.name!r}"
-            first, request, _ = self._note(_digest(what), number, job.request[:16])
+            first, request, _ = self._note(_digest(what, job.tenant), number, job.request[:16])
             if request != job.request[:16]:
                 raise UsageError(f"row {first} has the same {what}, but describes a different job: change one of them")
         else:

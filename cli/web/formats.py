@@ -218,6 +218,7 @@ _ALL: dict[str, Callable[..., Any]] = {
     "is_waiting": is_waiting,
     "behind": behind_text,
     "order": rows.order_text,
+    "named": lambda job: job["id"] if job.get("tenant") else job["name"] or job["id"],  # tenants can share a name
 }
 FILTERS = {name: _tolerant(each) for name, each in _ALL.items()}
 """The filters of the templates."""

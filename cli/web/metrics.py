@@ -28,7 +28,8 @@ class Collector:
         jobs = {each: view.jobs[each] for each in ("scheduled", "due", "paused")}
         kinds = [member["kind"] for member in view.members if member["state"] == "live"]
         members = {kind: kinds.count(kind) for kind in ("scheduler", "worker")}
-        late = {each["name"] or each["job_id"]: seconds_between(each["overdue_at"], view.now) for each in view.overdue}
+        overdue = reversed(view.overdue)  # of the tenants that share a name, the longest delay counts
+        late = {each["name"] or each["job_id"]: seconds_between(each["overdue_at"], view.now) for each in overdue}
         queues = sorted(view.queues, key=lambda queue: queue["backlog"], reverse=True)[:NAMES]
         limits = sorted(view.limits, key=lambda limit: limit["held"], reverse=True)[:NAMES]
         held = {limit["name"]: limit["held"] for limit in limits}

@@ -99,7 +99,8 @@ class WriteMethods(Base):
             name: a unique name for a schedule. While the schedule exists, a submit with its current definition returns it.
                 Any other raises Conflict, unless `on_conflict` is "replace".
             queue: the queue of the job. Default: the handler's.
-            tenant: the tenant that the job belongs to. You can filter jobs and restrict access by tenant.
+            tenant: the tenant that the job belongs to. Each tenant has its own job keys and names. A key or name that is in
+                use with a tenant raises Conflict without one, and the reverse.
             retry: a `Retry`, or some of its numbers, such as `{"attempts": 3}`. The handler's other numbers still apply.
             timeout: the time limit of each attempt. Overrides the handler's.
             expires: the time after the run's due time within which each attempt has to start. Otherwise the run expires. The limit

@@ -188,7 +188,7 @@ class NewJob(NamedTuple):
     args: the arguments as JSON text.
     request: a hash of the request. A repeated request has the same hash. Empty if the job has neither a key nor a name.
     key, scope: make the submit idempotent while the job lives, and for KEY_SECONDS after its end.
-    name: makes the submit idempotent for the lifetime of the job.
+    name: makes the submit idempotent for the lifetime of the job. Each tenant has its own keys and names.
     submitter: the AMQP user who sent the job, or "" if the message does not say. None for jobs from Python, the command line and
         handlers.
     returns: the type of the job's results, for the reference that the submit returns. It is not stored.
@@ -278,6 +278,15 @@ def name_taken(job: NewJob) -> Conflict:
     return Conflict(f"name {job.name!r} is taken: use another name")
 
 
+def crossed(job: NewJob) -> Conflict:
+    """The error for a job with a tenant whose key or name a job without one has, or the reverse. It names no other tenant."""
+    kind, text = ("name", job.name) if job.key is None else ("job key", job.key)
+    cause = "with a tenant, but this submit has none: give its tenant"
+    if job.tenant is not None:
+        cause = f"without a tenant, but this submit has tenant {job.tenant!r}: leave the tenant out"
+    return Conflict(f"{kind} {text!r} is in use {cause}, or use another {kind}")
+
+
 def repetition(
     job: NewJob,
     known: str,
@@ -300,7 +309,7 @@ def repetition(
         return name_taken(job)
     same = request in {None, job.request} or known == job.id  # with the same id, the job may have been updated since
     if not (same or differs_only_in_key(str(request), job.request, (each.args for each in job.family))):
-        remedy = "use another job key, or send the same handler, args, queue, tenant, time, retry, timeout and expires"
+        remedy = "use another job key, or send the same handler, args, queue, time, retry, timeout and expires"
         remedy += ", with the same needs and regardless" if job.needs else ""
         remedy += ", with the same order_key and release_on_dead" if job.order_key else ""
         if job.name is not None:

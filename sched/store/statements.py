@@ -103,11 +103,14 @@ class Statements(Protocol):
 
     # For `find_job` (`common/find_job.py`).
 
-    def jobs_named(self, name: str) -> Steps[Sequence[str]]:
-        """The id of the job with this name, or nothing."""
+    def jobs_named(self, name: str, tenant: str | None = None) -> Steps[Mapping[str, str]]:
+        """The ids of the jobs with this name, each with its tenant. The empty text stands for no tenant.
 
-    def jobs_with_key(self, key: str, scope: str = "") -> Steps[Sequence[str]]:
-        """The id of the job that has this idempotency key, or else of an ended schedule with this name.
+        tenant: only this one. None searches all.
+        """
+
+    def jobs_with_key(self, key: str, scope: str = "", tenant: str | None = None) -> Steps[Mapping[str, str]]:
+        """Like `jobs_named`, for the jobs that have this idempotency key, or else for the ended schedules with this name.
 
         The keys that clients and the command line submit have the empty scope.
         """
@@ -647,14 +650,14 @@ class Statements(Protocol):
         Returns the id of each, and whether it is live.
         """
 
-    def declarations(self, names: Sequence[str]) -> Steps[dict[str, str]]:
-        """The texts that `write_declarations` has stored under these names."""
+    def declarations(self, names: Sequence[str], tenant: str | None = None) -> Steps[dict[str, str]]:
+        """The texts that `write_declarations` has stored under these names and this tenant."""
 
-    def write_declarations(self, texts: Mapping[str, str]) -> Steps[None]:
+    def write_declarations(self, texts: Mapping[str, str], tenant: str | None = None) -> Steps[None]:
         """Stores a text under each name, for ever."""
 
-    def former_jobs(self, names: Sequence[str]) -> Steps[dict[str, str]]:
-        """The ids of the ended schedules that had these names, as far as the store still knows them."""
+    def former_jobs(self, names: Sequence[str], tenant: str | None = None) -> Steps[dict[str, str]]:
+        """The ids of this tenant's ended schedules that had these names, as far as the store still knows them."""
 
     def end_schedule(self, job_id: str, why: str) -> Steps[bool]:
         """Ends a locked schedule, and lets its live runs go on. Returns whether it was there."""

@@ -21,6 +21,7 @@ from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.values import NewMember
 
 from tests.store.old_jobs import NOW, OLD_JOBS
+from tests.store.schema import test_former_keys as former_keys
 from tests.store.schema import test_former_pauses as former
 from tests.store.schema.test_former_waits_of_runs import check_sql_store
 
@@ -30,6 +31,7 @@ __all__ = [
     "test_a_store_of_the_first_version_gets_its_missing_table",
     "test_doctor_and_members_ask_for_a_missing_migration",
     "test_every_sender_may_submit_to_a_new_store_until_the_right_is_revoked",
+    "test_keys_and_names_move_to_their_tenant_also_after_failed_migrations",
     "test_many_hosts_can_migrate_at_once",
     "test_members_refuse_a_store_that_lacks_a_migration_of_the_same_schema_version",
     "test_old_jobs_say_what_they_wait_for_also_after_failed_migrations",
@@ -222,6 +224,29 @@ def test_the_pauses_of_each_kind_move_into_their_table(new_url, monkeypatch):
         assert {*found["rota_pause"]} == former.MOVED
         assert {name: json.loads(text).get("state", {}) for name, text in found["rota_limit"]} == former.RESTS
         assert [(run.waits_for, run.limits) for run in found["rota_run"]] == [("pause", former.GATES), (None, None)]
+
+
+def test_keys_and_names_move_to_their_tenant_also_after_failed_migrations(new_url, monkeypatch):
+    failures = ["update rota_key set", "update rota_former_name", "update rota_migration"]
+
+    def fail(_connection, _cursor, statement, *_):
+        if failures and failures[0] in statement.lower():
+            failures.pop(0)
+            raise InterruptedError
+
+    with closing(SqlStore(new_url())) as store:
+        with store._engine.begin() as connection, monkeypatch.context() as patch:
+            patch.setattr(command, "upgrade", lambda config, _, upgrade=command.upgrade: upgrade(config, "0029"))
+            migrate.run_migrations(connection)
+            job = {"is_schedule": False, "paused": False, "version": 1}
+            run = {"state": "succeeded", "ended_at": NOW, "catchup": False, "audits": 0, "cancel_requested": False}
+            former_keys.add_rows(connection, "rota_", job=job, ended=run, table_of_ended="run")
+        sa.event.listen(store._engine, "before_cursor_execute", fail)
+        for _ in range(len(failures) + 1):
+            with suppress(InterruptedError):
+                migrate.upgrade(store._engine)
+        assert not failures
+        former_keys.check(store)
 
 
 def test_old_runs_and_steps_say_what_they_wait_for(new_url):

@@ -91,8 +91,8 @@ def run_id(run: Row) -> str:
 
 
 def job_name(job: Row) -> str:
-    """Returns a job's name for a command, or its short id if it has no name or the name would look like an option."""
-    return str(job["name"]) if job["name"] and not job["name"].startswith("-") else job["id"]
+    """Returns a job's name for a command, or its id if it has no name, the name looks like an option, or tenants may share it."""
+    return str(job["name"]) if job["name"] and not (job["name"].startswith("-") or job.get("tenant")) else job["id"]
 
 
 def queue_of(name: str, status: StatusView) -> Row:

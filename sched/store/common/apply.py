@@ -3,6 +3,8 @@
 A schedule that has a row in `job` is compared with the code. A schedule without a row is new, has ended or was
 cancelled. It gets a new job if its declaration still allows a *tick* (a time to run): one before its `end`, and within
 `max_runs` (`schedule_jobs.py`).
+
+An app and a name identify a declared schedule, so it keeps its count when the code gives it another tenant.
 """
 
 from collections.abc import Callable, Sequence
@@ -48,10 +50,12 @@ def apply_schedules(  # noqa: PLR0913 - the whole request
     yield from store.lock_declarations()
     jobs = yield from with_seals(store, jobs, unchecked(jobs))
     ids = yield from store.declared_jobs(app, [str(job.name) for job in jobs])
-    named = {}
+    named, tenants = {}, {job.name: job.tenant for job in jobs}
     for brief in (yield from store.rows("schedule", Filter(jobs=ids, limit=None))) if ids else ():
         if row := (yield from whole(store, "schedule", brief)):
-            named[row["name"]] = row
+            in_the_way = row["name"] not in named and row["tenant"] == tenants.get(row["name"])
+            if owner(row["policy"]) == app or in_the_way:
+                named[row["name"]] = row
     kept = {name for name, row in named.items() if keeps and owner(row["policy"]) == app and keeps(row)}
     jobs, named = [job for job in jobs if job.name not in kept], {n: row for n, row in named.items() if n not in kept}
     work = _Apply(store, app, by, (yield from store.clock()))

@@ -3,13 +3,14 @@
 `describe` does the reverse: it adds names and keys to the jobs of a list.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound, Refused
-from rota.sched.base.ids import id_range, short
+from rota.sched.base.ids import id_range, key_or_run, short, split_run
 from rota.sched.model.hosted_tasks import MOST_TWINS, name_of, task_of
+from rota.sched.model.inheritance import INHERITANCE
 from rota.sched.model.limits.held import is_paused
 from rota.sched.model.needs import OPEN
 from rota.sched.model.paused import at_resume, is_stopped
@@ -19,35 +20,89 @@ from rota.sched.store.views import Filter, Row
 lazy from rota.sched.model.access import Sender
 lazy from rota.sched.store.protocol import Store
 
+NAMED_TENANTS = 5
+"""The most tenants that an error lists."""
 
-def find_job(
-    store: Store, text: str, sender: Sender | None = None, *, tasks: bool = True, tenant: str | None = None
+
+class Ambiguous(Refused):
+    """Several tenants have a job with this name or key. `jobs` has the ids of these jobs."""
+
+    jobs: Sequence[str] = ()
+
+
+def find_job(  # noqa: PLR0913 - who looks, and where
+    store: Store,
+    text: str,
+    sender: Sender | None = None,
+    *,
+    tasks: bool = True,
+    tenant: str | None = None,
+    prefer: str | None = None,
 ) -> Steps[str]:
     """The full id of the job that `text` identifies: a full id, a name or an idempotency key.
 
     `key:KEY` finds a key that is also the name or the id of another job.
 
-    Raises NotFound.
+    Raises NotFound, or Ambiguous if several tenants have the name or key.
 
     tasks: the text may be the id of a hosted task. False saves a statement.
     tenant: only the jobs of this tenant count.
+    prefer: the job of this tenant wins over those of others. By default, it is the tenant of the calling handler.
     """
     if sender is not None:
-        return (yield from _find_for(store, text, sender))
-    ids = yield from store.jobs_named(text)
-    if not ids and (span := id_range(text)) and span.low == span.high:
-        ids = yield from store.jobs_between(span)
-    if not ids:
-        ids = yield from (_jobs_of_task(store, text) if tasks else store.jobs_with_key(text))
-    if not ids and text.startswith("key:"):
-        ids = yield from store.jobs_with_key(text.removeprefix("key:"))
-    if ids and tenant is not None and (yield from store.tenant_of(ids[0])) != tenant:
-        ids = []
-    if not ids:
-        if tasks and (own := name_of(text)) != text and (yield from store.jobs_named(own)):
-            raise NotFound(f"there is no job {text!r}, because names have only letters, digits, _ and -: use {own!r}")
+        return (yield from _find_for(store, text, sender, prefer))
+    own = tenant or prefer or ((inherited := INHERITANCE.get()) and inherited.tenant)
+    jobs = (yield from _search(store, text, own, tasks=tasks)) if own and (tenant or not _is_id(text)) else {}
+    if not jobs and tenant is None:
+        jobs = yield from _search(store, text, None, tasks=tasks)
+    if not jobs:
+        if tasks and (name := name_of(text)) != text and (yield from store.jobs_named(name, tenant)):
+            raise NotFound(f"there is no job {text!r}, because names have only letters, digits, _ and -: use {name!r}")
         raise NotFound(f"there is no job {text!r}: give a full id, a name or a job key")
-    return ids[0]
+    return _only(jobs, text, "choose one with --tenant, or in Python with `client.for_tenant`, or give the job's id")
+
+
+@transaction(reads=True)
+def job_of_tenant(store: Store, target: str, tenant: str) -> Steps[str]:
+    """Returns a tenant's job or run with its full id. Raises NotFound."""
+    if key_or_run(target):
+        with suppress(NotFound):
+            return (yield from find_job(store, target, tenant=tenant))
+    text, tick = split_run(target)
+    job_id = yield from find_job(store, text, tenant=tenant)
+    return f"{job_id}@{tick}" if tick else job_id
+
+
+def _is_id(text: str) -> bool:
+    return (span := id_range(text)) is not None and span.low == span.high
+
+
+def _search(store: Store, text: str, tenant: str | None, *, tasks: bool) -> Steps[Mapping[str, str]]:
+    """The jobs that a text identifies, in one tenant or in all, with their tenants. A job that is found by its id has ""."""
+    if jobs := (yield from store.jobs_named(text, tenant)):
+        return jobs
+    if (span := id_range(text)) and span.low == span.high:
+        for job_id in (yield from store.jobs_between(span)):
+            if tenant is None or (yield from store.tenant_of(job_id)) == tenant:
+                return {job_id: ""}
+    jobs = yield from store.jobs_with_key(text, "", tenant)
+    if tasks and len(jobs) == 1:
+        return {(yield from _job_of_task(store, text, *jobs, tenant)): ""}
+    if not jobs and text.startswith("key:"):
+        return (yield from store.jobs_with_key(text.removeprefix("key:"), "", tenant))
+    return jobs
+
+
+def _only(jobs: Mapping[str, str], text: str, remedy: str) -> str:
+    """The one job among these, or else the one without a tenant, which only ended schedules can have beside others."""
+    for job_id, tenant in jobs.items():
+        if len(jobs) == 1 or not tenant:
+            return job_id
+    tenants = sorted(jobs.values())
+    more = f" and {len(tenants) - NAMED_TENANTS} more" * (len(tenants) > NAMED_TENANTS)
+    error = Ambiguous(f"several tenants have a job {text!r} ({', '.join(tenants[:NAMED_TENANTS])}{more}): {remedy}")
+    error.jobs = sorted(jobs)
+    raise error
 
 
 @transaction(reads=True)
@@ -67,17 +122,20 @@ def job_by_prefix(store: Store, text: str) -> Steps[str | None]:
     return ids[0] if ids else None
 
 
-def _find_for(store: Store, text: str, sender: Sender) -> Steps[str]:
+def _find_for(store: Store, text: str, sender: Sender, prefer: str | None) -> Steps[str]:
     """Finds a job on which an AMQP user has the required rights: by its name, its full id, or a key of that user."""
-    searches = [store.jobs_named(text)]
+    searches: list[Steps[Collection[str]]] = [store.jobs_named(text)]
     if (span := id_range(text)) and span.low == span.high:
         searches.append(store.jobs_between(span))
     if sender.scope is not None:
         searches += [store.jobs_with_key(key, sender.scope) for key in dict.fromkeys((text, text.removeprefix("key:")))]
     for search in searches:
-        for job_id in (yield from search):
+        found, jobs = (yield from search), {}
+        for job_id in found:
             if (yield from store.permitted(sender, job_id)):
-                return job_id
+                jobs[job_id] = found[job_id] if isinstance(found, Mapping) else ""
+        if jobs := {job_id: its for job_id, its in jobs.items() if its == prefer} or jobs:
+            return _only(jobs, text, "name the job by its job_id")
     raise NotFound(
         f"there is no job {text!r}, or you lack the right to {' and '.join(sender.needs)} it. Name a job by its job_id, its "
         "name, or the job key that you have submitted with the same app_id. For a job that was submitted without your "
@@ -85,26 +143,28 @@ def _find_for(store: Store, text: str, sender: Sender) -> Steps[str]:
     )
 
 
-def _jobs_of_task(store: Store, key: str) -> Steps[Sequence[str]]:
-    """Like `jobs_with_key`, but follows a hosted task whose job has ended.
+def _job_of_task(store: Store, key: str, first: str, tenant: str | None) -> Steps[str]:
+    """Returns `first`, the job that has a key, unless it belongs to a hosted task that has further jobs.
 
     Its retries and further sends get the first free one of the keys `ID`, `ID#2` and so on. So this returns the first of
     their jobs that is alive, or else the job that has started last.
     """
-    found: list[str] = [*(yield from store.jobs_with_key(key))]
-    while 0 < len(found) < MOST_TWINS and (more := (yield from store.jobs_with_key(f"{key}#{len(found) + 1}"))):
+    found = [first]
+    for n in range(2, MOST_TWINS + 1):
+        if not (more := (yield from store.jobs_with_key(f"{key}#{n}", "", tenant))):
+            break
         found += more
     starts: dict[str, str] = {}
     for job_id in found if len(found) > 1 else ():
         if (yield from store.has_future(job_id)):
-            return [job_id]
+            return job_id
         one = Filter(jobs=[job_id], limit=1)
         for row in (yield from store.rows("dead", one)) or (yield from store.rows("history", one)):
             end = row.get("ended_at") or row["died_at"]
             starts |= {job_id: min(row.get("claimed_at") or end, end)} if task_of(row).id == key else {}
         if not starts:  # the key is no task's
             break
-    return [max(starts, key=starts.__getitem__)] if starts else found[:1]
+    return max(starts, key=starts.__getitem__) if starts else first
 
 
 # Labels for lists. Their cost depends on the length of the list, and not on the size of the store.

@@ -1,6 +1,6 @@
 """Ends and begins the jobs of a named schedule, for `rota apply` and for upserts.
 
-A name can have several jobs in its life, because a cancel ends a job, and so does another handler or tenant. `max_runs`
+A name can have several jobs in its life, because a cancel ends a job, and so does a change of its handler. `max_runs`
 counts the runs of them all. A `Memory` for each name keeps that count, and outlasts jobs and history.
 """
 
@@ -8,7 +8,7 @@ from typing import Any
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import new_job_id
-from rota.sched.model.declared_schedules import Memory, stored_schedule
+from rota.sched.model.declared_schedules import Memory, memories, stored_schedule
 from rota.sched.model.edits import Cancel, Update
 from rota.sched.store.common.changes import end_future
 from rota.sched.store.common.changes.locked_job import CHANGES, LockedJob
@@ -77,8 +77,11 @@ def after_end(store: Store, job: NewJob, known: dict[str, Memory], app: str) -> 
     """
     name, memory = str(job.name), known.get(app)
     if memory is None:
-        former = (yield from store.former_jobs([name])).get(name)
-        if former is None or any(each.job == former for each in known.values()):
+        former = (yield from store.former_jobs([name], job.tenant)).get(name)
+        upserts = (
+            memories((yield from store.declarations([name], job.tenant)).get(name)) if former and job.tenant else {}
+        )
+        if former is None or any(each.job == former for each in (*known.values(), *upserts.values())):
             return Memory()
         memory = Memory(former, finally_runs=schedule_of(job).max_runs or 0)
     if memory.job is None or memory.runs == memory.finally_runs:

@@ -3,7 +3,8 @@
 An upsert of a stored schedule is an update of its whole definition, so it treats due ticks as each update does.
 
 A job's handler and tenant never change, because they decide who may change the job. So, as in `rota apply`, another
-handler or tenant ends the job. A new job takes over its next tick, its pause and the rest of its `max_runs`.
+handler ends the job. A new job takes over its next tick, its pause and the rest of its `max_runs`. Another tenant has
+its own schedule under that name.
 
 A schedule with an `end` or `max_runs` has the memory of a declared one (`schedule_jobs.py`), so it stays ended.
 """
@@ -40,7 +41,7 @@ type Add = Callable[[list[NewJob]], Steps[list[JobRef | Refused]]]
 def upsert(store: Store, job: NewJob, named: Iterable[str], add: Add, *, repeated: bool) -> Steps[JobRef | NewJob]:
     """Changes the schedule that has the job's name, and returns a reference to it. Returns the job to store if there is none.
 
-    named: the ids of the jobs that have had the name a moment ago.
+    named: the ids of the jobs that have had the name in the job's tenant a moment ago.
     add: stores jobs whose names are free.
     repeated: an earlier try may have stored the job. Another request may have changed it since, and must not be undone.
     """
@@ -75,7 +76,7 @@ def _can_end(job: NewJob) -> bool:
 def _begin(store: Store, job: NewJob, add: Add) -> Steps[JobRef | NewJob]:
     """Stores a schedule whose name has no job, unless it has ended. Returns the job if another submit was faster."""
     name, schedule = str(job.name), schedule_of(job)
-    memory = yield from after_end(store, job, memories((yield from store.declarations([name])).get(name)), SUBMITTED)
+    memory = yield from after_end(store, job, (yield from _memories(store, job)), SUBMITTED)
     if memory.was_cancelled and memory.request != job.request:
         memory = Memory()  # another plan under the same name
     if memory.job is not None and next_run(schedule, memory.runs, (yield from store.clock())) is None:
@@ -92,21 +93,32 @@ def _begin(store: Store, job: NewJob, add: Add) -> Steps[JobRef | NewJob]:
     return JobRef(job.id, duplicate=False)
 
 
+def _memories(store: Store, job: NewJob) -> Steps[dict[str, Memory]]:
+    """The memories of a name in the job's tenant, and those of apps."""
+    name = str(job.name)
+    known = memories((yield from store.declarations([name])).get(name))
+    if job.tenant is None:
+        return known
+    # The migration could not move a memory whose job had left history. Its request includes the tenant.
+    known = {app: each for app, each in known.items() if app != SUBMITTED or each.request == job.request}
+    return known | memories((yield from store.declarations([name], job.tenant)).get(name))
+
+
 def _remember(store: Store, job: NewJob, job_id: str) -> Steps[None]:
     """Writes the memory of a schedule that can end, whose job has just got the definition of `job`."""
     if _can_end(job) and (row := (yield from store.lock_job(job_id, None))):
         name, memory = str(job.name), memory_of(Memory(request=job.request), job_id, row)
-        known = memories((yield from store.declarations([name])).get(name))
+        known = memories((yield from store.declarations([name], job.tenant)).get(name))
         old = known.get(SUBMITTED, Memory())
         if (old.job, old.request, old.finally_runs) != (memory.job, memory.request, memory.finally_runs):
-            yield from store.write_declarations({name: memories_text({**known, SUBMITTED: memory})})
+            yield from store.write_declarations({name: memories_text({**known, SUBMITTED: memory})}, job.tenant)
 
 
 def _change(store: Store, job_id: str, row: StoredJob, job: NewJob, add: Add) -> Steps[JobRef]:
     job, by = with_stored_ticks(job, row._asdict()), job.submitter or "a submit"
     if difference(row._asdict(), job) is None:
         return JobRef(job_id, duplicate=True)
-    if (row.handler, row.tenant) == (job.handler, job.tenant):
+    if row.handler == job.handler:
         update = replace(update_to(job, by), id=job.id)  # a repeated try has no second effect
         edited = yield from LockedJob.of(store, job_id, row).carry_out(update)
         return JobRef(job_id, duplicate=False, next_ticks=edited.next_ticks)

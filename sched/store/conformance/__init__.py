@@ -44,6 +44,7 @@ from rota.sched.store.conformance.replace import *
 from rota.sched.store.conformance.retry_now import *
 from rota.sched.store.conformance.steps import *
 from rota.sched.store.conformance.submit import *
+from rota.sched.store.conformance.tenant_keys import *
 from rota.sched.store.conformance.testbed import *
 from rota.sched.store.conformance.turns import *
 from rota.sched.store.conformance.upsert import *

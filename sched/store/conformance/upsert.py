@@ -89,8 +89,8 @@ def test_an_upsert_neither_loses_nor_repeats_a_due_tick(
     assert [row["handler"] for row in house.find("schedule")] == [handler]
 
 
-@pytest.mark.parametrize("other", [{"handler": "other"}, {"tenant": "acme"}])
-def test_an_upsert_with_another_handler_or_tenant_continues_in_a_new_job(house: House, other: dict[str, Any]) -> None:
+def test_an_upsert_with_another_handler_continues_in_a_new_job(house: House) -> None:
+    other: dict[str, Any] = {"handler": "other"}
     first = _upsert(house, _digest(every("1h", max_runs=3)))
     house.bed.pass_time(3601)
     assert len(house.claim(house.join())) == 1

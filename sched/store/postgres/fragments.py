@@ -66,9 +66,9 @@ def sparse(values: Sequence[object]) -> list[object] | None:
     return None if values.count(None) == len(values) else list(values)
 
 
-REMEMBER = f"""insert into rota.former_name (name, job_id, until)
-  select name, id, clock_timestamp() + interval '{FORMER_SECONDS} s' from gone where name is not null
-  on conflict (name) do update set job_id = excluded.job_id, until = excluded.until"""
+REMEMBER = f"""insert into rota.former_name (name, tenant, job_id, until)
+  select name, coalesce(tenant, ''), id, clock_timestamp() + interval '{FORMER_SECONDS} s' from gone where name is not null
+  on conflict (name, tenant) do update set job_id = excluded.job_id, until = excluded.until"""
 """Stores the names of the jobs in the CTE `gone`, which were just deleted, so that people can still find them by name."""
 
 LIVE_MEMBER = """me as materialized (

@@ -74,7 +74,7 @@ create index job_waiting on rota.job (waits_for, queue) where waits_for is not n
 create index job_paused on rota.job (queue) where paused;
 create index job_expect on rota.job (id) where policy ? 'expect';
 create index job_zone_data on rota.job (coalesce(zone_data, '')) where schedule ? 'cron' and schedule ? 'tz';
-create unique index job_name on rota.job (name) where name is not null;
+create unique index job_name on rota.job (name, coalesce(tenant, '')) where name is not null;
 
 create table rota.run (
   job_id uuid not null,
@@ -241,25 +241,33 @@ create table rota.run_progress (
 
 -- KEYS, PAUSES, LIMITS AND RIGHTS
 
+-- Each tenant has its own keys and names. In the tables of keys and names, an empty `tenant` stands for none.
+-- While tenants have a key, the row of that key without a tenant is its *guard*, and has no job. A submit without a tenant runs into
+-- the guard, and only then has to look for tenants. A submit with a tenant locks the guard first (functions/guard_key.sql).
 create table rota.key (                     -- idempotency keys
   scope text not null,                      -- the AMQP sender whose message id is the key; empty for a key that a user has given
   key text not null,
-  job_id uuid not null,
+  job_id uuid,                              -- null for a guard, and for the lock of a name (functions/claim_name.sql)
   request text not null,                    -- a hash of the request; another request with the same key is refused
   until timestamptz not null,               -- when the key expires, unless `rota.key_lives`
-  primary key (scope, key)
+  tenant text not null default '',
+  primary key (scope, key, tenant)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
 create index key_until on rota.key (until);
 
 create table rota.former_name (             -- the names of schedules that have ended, so that people can still find them
-  name text primary key,
+  name text not null,
   job_id uuid not null,
-  until timestamptz not null
+  until timestamptz not null,
+  tenant text not null default '',
+  primary key (name, tenant)
 );
 
 create table rota.applied_schedule (        -- what `rota apply` remembers of a declared schedule, also after it has ended
-  name text primary key,
-  memories jsonb not null                   -- by app: the latest job, its request, the runs that it has made, and its pause
+  name text not null,
+  memories jsonb not null,                  -- by app: the latest job, its request, the runs that it has made, and its pause
+  tenant text not null default '',          -- only for the memory of an upsert; an app can give its schedule another tenant
+  primary key (name, tenant)
 );
 
 create table rota.replaced_job (            -- jobs that `on_conflict="replace"` has replaced while they ran or were dead
@@ -291,14 +299,16 @@ create table rota.former_key (              -- keys that `on_conflict="keep"` ha
   job_id uuid primary key,
   scope text not null,
   key text not null,
-  request text not null
+  request text not null,
+  tenant text not null default ''
 );
 
 create table rota.key_runner (              -- for a key, the job that was running when it was replaced; later jobs wait for it
   scope text not null,
   key text not null,
   job_id uuid not null,
-  primary key (scope, key)
+  tenant text not null default '',
+  primary key (scope, key, tenant)
 );
 
 create table rota.queue (
@@ -647,7 +657,7 @@ create index signal_unread on rota.signal (job_id) where follows and taken_by is
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0908');
+insert into rota.migration values ('0909');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (amqp_user, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

@@ -32,18 +32,18 @@ def declaring_workers(store: Base, app: str, seconds: float) -> Steps[list[tuple
     return [(member, state == "live") for member, state, stats in rows if app in json.loads(stats).get(DECLARES, ())]
 
 
-def declarations(names: Sequence[str]) -> Steps[dict[str, str]]:
-    return _read(t.applied_schedule.c.memories, t.applied_id, names)
+def declarations(names: Sequence[str], tenant: str | None = None) -> Steps[dict[str, str]]:
+    return _read(t.applied_schedule.c.memories, lambda name: t.applied_id(name, tenant), names)
 
 
-def write_declarations(texts: Mapping[str, str]) -> Steps[None]:
-    by_id = {t.applied_id(name): text for name, text in texts.items()}
+def write_declarations(texts: Mapping[str, str], tenant: str | None = None) -> Steps[None]:
+    by_id = {t.applied_id(name, tenant): text for name, text in texts.items()}
     yield from in_portions(Delete(t.applied_schedule).where(t.applied_schedule.c.id.in_(KEYS)), by_id)
     yield Query(sa.insert(t.applied_schedule), [{"id": id_, "memories": text} for id_, text in by_id.items()])
 
 
-def former_jobs(names: Sequence[str]) -> Steps[dict[str, str]]:
-    return _read(t.former_name.c.job_id, t.former_id, names)
+def former_jobs(names: Sequence[str], tenant: str | None = None) -> Steps[dict[str, str]]:
+    return _read(t.former_name.c.job_id, lambda name: t.former_id(name, tenant), names)
 
 
 def end_schedule(store: Base, job_id: str, why: str) -> Steps[bool]:

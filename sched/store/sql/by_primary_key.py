@@ -57,7 +57,7 @@ def insert_missing(table: sa.Table, rows: Sequence[dict[str, Any]]) -> Steps[Non
 
     It locks both the new and the existing rows. Unlike a locking read, it locks no gap in the index (`gap_locks.py`).
     """
-    empty = {c.name: None if c.nullable else c.type.python_type() for c in table.c}
+    empty = {c.name: None if c.nullable else c.type.python_type() for c in table.c if c.default is None}
     key = table.primary_key.columns[0]
     yield Query(mysql.insert(table).on_duplicate_key_update({key.name: key}), [empty | row for row in rows])
 

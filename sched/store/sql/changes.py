@@ -75,9 +75,9 @@ def end_idle(store: Base, targets: Sequence[Target], why: str) -> Steps[None]:
 def end_jobs(ids: Sequence[str], now: str) -> Steps[None]:
     """Deletes jobs. Keeps their names, so that people can still find them."""
     j, until = t.job.c, shifted(now, FORMER_SECONDS)
-    named = yield Query(sa.select(j.name, j.id).where(j.id.in_(ids), j.name.is_not(None)))
+    named = yield Query(sa.select(j.name, j.tenant, j.id).where(j.id.in_(ids), j.name.is_not(None)))
     yield Query(Delete(t.job).where(j.id.in_(ids)))
-    rows = [{"id": t.former_id(name), "job_id": id_, "until": until} for name, id_ in named]
+    rows = [{"id": t.former_id(name, tenant), "job_id": id_, "until": until} for name, tenant, id_ in named]
     if rows:
         yield Query(Delete(t.former_name).where(t.former_name.c.id.in_([row["id"] for row in rows])))
         yield Query(sa.insert(t.former_name), rows)

@@ -1,6 +1,7 @@
 """The search for the job that a user names, in the SQL store (`sched/store/common/find_job.py`)."""
 
 from collections.abc import Sequence
+from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import shifted
@@ -16,17 +17,24 @@ def tenant_of(job_id: str) -> Steps[str | None]:
     return first_value(sa.union_all(stored, sa.select(t.run.c.tenant).where(t.run.c.job_id == job_id)).limit(1))
 
 
-def jobs_named(name: str) -> Steps[list[str]]:
-    return [job_id for (job_id,) in (yield Query(sa.select(t.job.c.id).where(t.job.c.name == name)))]
+def jobs_named(name: str, tenant: str | None = None) -> Steps[dict[str, str]]:
+    j = t.job.c
+    named = sa.select(j.id, j.name_scope).where(j.name == name)
+    return dict((yield Query(named if tenant is None else named.where(j.name_scope == tenant))))
 
 
-def jobs_with_key(store: Base, key: str, scope: str = "") -> Steps[list[str]]:
+def jobs_with_key(store: Base, key: str, scope: str = "", tenant: str | None = None) -> Steps[dict[str, str]]:
+    def rows_of(table: sa.Table, id_: str) -> sa.Select[Any]:
+        which = table.c.id == id_
+        which = which | t.of_tenants(table, id_) if tenant is None else which
+        return sa.select(table.c.job_id, table.c.tenant).where(which, table.c.job_id != "")
+
     now = yield from store.now()
     k, r, f = t.key.c, t.run.c, t.former_name.c
     needed = sa.exists().where(t.job.c.id == k.job_id) | sa.exists().where(r.job_id == k.job_id, _keeps_key(now))
-    rows = yield Query(sa.select(k.job_id).where(k.id == t.key_id(key, scope), (k.until > now) | needed))
-    rows = rows or (yield Query(sa.select(f.job_id).where(f.id == t.former_id(key), f.until > now)))
-    return [job_id for (job_id,) in rows]
+    rows = yield Query(rows_of(t.key, t.key_id(key, scope, tenant)).where((k.until > now) | needed))
+    rows = rows or (yield Query(rows_of(t.former_name, t.former_id(key, tenant)).where(f.until > now)))
+    return {job_id: its or "" for job_id, its in rows}
 
 
 def _keeps_key(now: str) -> sa.ColumnElement[bool]:

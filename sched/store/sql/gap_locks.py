@@ -56,11 +56,11 @@ class _Latest:
         yield from self.wrapped.note_replaced(job_id, replacement)
 
     def note_runner(self, job: NewJob, runner: str) -> Steps[None]:
-        yield from insert_missing(t.key_runner, [{"id": t.runner_id(str(job.key), job.scope)}])
+        yield from insert_missing(t.key_runner, [{"id": t.runner_id(job)}])
         yield from self.wrapped.note_runner(job, runner)
 
     def runner(self, job: NewJob) -> Steps[str | None]:
-        yield from insert_missing(t.key_runner, [{"id": (id_ := t.runner_id(str(job.key), job.scope))}])
+        yield from insert_missing(t.key_runner, [{"id": (id_ := t.runner_id(job))}])
         if (job_id := (yield from self.wrapped.runner(job))) is None:
             yield Query(sa.delete(t.key_runner).where(t.key_runner.c.id == id_))
         return job_id

@@ -147,9 +147,12 @@ def _forget_keys(now: str) -> Steps[None]:
         jobs = [job_id for _, job_id, _ in some]
         there = {(job_id, None) for job_id in (yield from keeping_keys(jobs, now))}
         there |= set(map(tuple, (yield Query(runs.where(t.run.c.job_id.in_(jobs))))))  # for the receipts of runs
-        if kept := [key for key, *its in some if tuple(its) in there]:
+        kept = [key for key, *its in some if tuple(its) in there]
+        for key in (key for key, job_id, _ in some if not job_id and not t.tenant_in(key)):  # it may be a guard
+            kept += [key] if (yield Query(sa.select(k.id).where(t.of_tenants(t.key, key)).limit(1))) else []
+        if kept:
             yield Query(sa.update(t.key).where(k.id.in_(kept)).values(until=now))
-        if gone := [key for key, *its in some if tuple(its) not in there]:
+        if gone := [key for key, *_ in some if key not in kept]:
             yield Query(Delete(t.key).where(t.key.c.id.in_(gone)))
 
 

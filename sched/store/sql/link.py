@@ -19,7 +19,7 @@ import weakref
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, nullcontext, suppress
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
 from dataclasses import replace
 from typing import Any
 
@@ -311,7 +311,7 @@ class AsyncLink:
         """The wait for the thread counts towards the time limit."""
         self._thread = self._thread or ThreadPoolExecutor(1, "store")
         txn = replace(txn, deadline=min(txn.deadline, time.monotonic() + self._link.seconds))
-        return await asyncio.get_running_loop().run_in_executor(self._thread, self._link.run, txn)
+        return await asyncio.get_running_loop().run_in_executor(self._thread, copy_context().run, self._link.run, txn)
 
     async def close(self) -> None:
         thread, self._thread = self._thread, None

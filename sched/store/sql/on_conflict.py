@@ -15,7 +15,8 @@ lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.run import Run
 lazy from rota.sched.store.sql.base import Base
 
-_FORMER = sa.select(t.former_key).where(t.former_key.c.job_id.in_(KEYS))
+_f = t.former_key.c
+_FORMER = sa.select(_f.job_id, _f.id, _f.request).where(_f.job_id.in_(KEYS))
 _REPLACED_BY = sa.select(t.replaced_job).where(t.replaced_job.c.replacement.in_(KEYS))
 _MARKS = sa.select(t.replaced_job).where(t.replaced_job.c.job_id.in_(KEYS))
 
@@ -48,7 +49,9 @@ def is_stopped(key: RunKey) -> Steps[bool]:
 
 
 def lock_key(job: NewJob) -> Steps[str | None]:
-    return _job_of(t.key, str(key_of(job)))
+    if job.tenant:  # every submit locks the guard first
+        yield from _job_of(t.key, guard_of(job))
+    return (yield from _job_of(t.key, str(key_of(job))))
 
 
 def free_key(job: NewJob) -> Steps[None]:
@@ -68,11 +71,11 @@ def note_replaced(job_id: str, replacement: str) -> Steps[None]:
 
 
 def note_runner(job: NewJob, runner: str) -> Steps[None]:
-    return _put(t.key_runner, t.runner_id(str(job.key), job.scope), runner)
+    return _put(t.key_runner, t.runner_id(job), runner)
 
 
 def runner(job: NewJob) -> Steps[str | None]:
-    return _job_of(t.key_runner, t.runner_id(str(job.key), job.scope))
+    return _job_of(t.key_runner, t.runner_id(job))
 
 
 def note_former(job: NewJob, former: str) -> Steps[None]:
@@ -98,6 +101,9 @@ def give_key_back(store: Base, job_id: str) -> Steps[None]:
     yield Query(sa.delete(t.key).where(t.key.c.id == key))
     until = shifted((yield from store.now()), KEY_SECONDS)
     yield Query(sa.insert(t.key).values(id=key, job_id=job_id, request=request, until=until))
+    guard = key.removesuffix(t.tenant_in(key) or "")
+    if not (yield Query(sa.select(t.key.c.id).where(t.key.c.id == guard))):
+        yield Query(sa.insert(t.key).values(id=guard, job_id="", request="", until=until))
 
 
 def _archive(key: str) -> Steps[None]:
@@ -105,7 +111,7 @@ def _archive(key: str) -> Steps[None]:
         sa.select(t.key.c.job_id, t.key.c.id, t.key.c.request).where(t.key.c.id == key).with_for_update()
     )
     if rows and rows[0][0]:
-        yield Query(sa.insert(t.former_key).values(tuple(rows[0])))
+        yield Query(sa.insert(t.former_key).values(job_id=rows[0].job_id, id=key, request=rows[0].request))
 
 
 def _job_of(table: sa.Table, id_: str, *, lock: bool = True) -> Steps[str | None]:
@@ -115,9 +121,9 @@ def _job_of(table: sa.Table, id_: str, *, lock: bool = True) -> Steps[str | None
 
 
 def _put(table: sa.Table, key: str, value: str) -> Steps[None]:
-    """Stores a row in a table of two columns."""
+    """Stores a row, from the values of its first two columns."""
     yield Query(sa.delete(table).where(table.c[0] == key))
-    yield Query(sa.insert(table).values((key, value)))
+    yield Query(sa.insert(table).values({table.c[0].name: key, table.c[1].name: value}))
 
 
 def _exists(job_id: str, runs: sa.ColumnElement[bool]) -> Steps[bool]:
@@ -131,4 +137,9 @@ def _exists(job_id: str, runs: sa.ColumnElement[bool]) -> Steps[bool]:
 
 def key_of(job: NewJob) -> str | None:
     """The id of a job's idempotency key."""
-    return None if job.key is None else t.key_id(job.key, job.scope)
+    return None if job.key is None else t.key_id(job.key, job.scope, job.tenant)
+
+
+def guard_of(job: NewJob) -> str:
+    """The id that a job's idempotency key has without a tenant."""
+    return t.key_id(str(job.key), job.scope)

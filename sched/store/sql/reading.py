@@ -61,7 +61,7 @@ def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     if kind == "day":
         return Page((yield from _days(store)))
     if which.job is not None:
-        which = replace(which, job=(yield from find_job(store, which.job)))
+        which = replace(which, job=(yield from find_job(store, which.job, prefer=which.tenant)))
     if kind == "cause":
         dead = yield from store.rows("dead", replace(which, recent=True, limit=RECENT))
         names = ("queue", "handler", "reason", "died_at")

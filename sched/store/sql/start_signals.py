@@ -11,7 +11,7 @@ from rota.sched.model.steps import Unread
 from rota.sched.store.common.debounce import Unbegun
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, locking, portions
-from rota.sched.store.sql.on_conflict import key_of
+from rota.sched.store.sql.on_conflict import guard_of, key_of
 from rota.sched.store.transaction import Query, Steps
 lazy from rota.sched.model.run import Run
 lazy from rota.sched.store.sql.base import Base
@@ -22,7 +22,11 @@ _UNREAD = (_g.follows == sa.true(), _g.taken_by.is_(None))
 
 def read_key(store: Base, job: NewJob) -> Steps[tuple[str, str] | None]:
     rows = yield Query(locking(sa.select(_k.job_id, _k.request, _k.until).where(_k.id == key_of(job)), t.key))
-    return (rows[0].job_id, rows[0].request) if rows and rows[0].until > (yield from store.now()) else None
+    return (
+        (rows[0].job_id, rows[0].request)
+        if rows and rows[0].job_id and rows[0].until > (yield from store.now())
+        else None
+    )
 
 
 def write_key(store: Base, job: NewJob) -> Steps[None]:
@@ -32,8 +36,9 @@ def write_key(store: Base, job: NewJob) -> Steps[None]:
 
 
 def key_is_locked(job: NewJob) -> Steps[bool]:
-    row = sa.select(_k.id).where(_k.id == key_of(job))
-    return bool((yield Query(row)) and not (yield Query(locking(row, t.key, skip_locked=True))))
+    row = sa.select(_k.id).where(_k.id.in_([guard_of(job), key_of(job)]))
+    there = yield Query(row)
+    return bool(there) and len((yield Query(locking(row, t.key, skip_locked=True)))) < len(there)
 
 
 def unread_signals(job_id: str) -> Steps[Unread | None]:

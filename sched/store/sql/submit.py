@@ -1,6 +1,6 @@
 """New jobs in the SQL store, with their names and idempotency keys."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from datetime import datetime
 from functools import partial
 from types import SimpleNamespace
@@ -8,8 +8,9 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339, shifted
+from rota.sched.base.errors import Refused
 from rota.sched.model.access import Sender
-from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, NewJob, repetition
+from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, NewJob, crossed, repetition
 from rota.sched.model.planning import first_due
 from rota.sched.model.policy import to_columns
 from rota.sched.store.common.on_conflict import take_over
@@ -18,15 +19,14 @@ from rota.sched.store.common.upsert import upsert
 from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import allowed
-from rota.sched.store.sql.by_primary_key import Delete, insert_missing, locking, portions
+from rota.sched.store.sql.by_primary_key import MOST_KEYS, Delete, insert_missing, locking, portions
 from rota.sched.store.sql.drivers import MYSQL
 from rota.sched.store.sql.find_job import keeping_keys
 from rota.sched.store.sql.handlers import add_queues, add_queues_apart
 from rota.sched.store.sql.large_args import check_packet
-from rota.sched.store.sql.on_conflict import key_of
+from rota.sched.store.sql.on_conflict import guard_of, key_of
 from rota.sched.store.transaction import Query, Steps, apart, transaction
 from rota.sched.timing.schedule import Once, Schedule
-lazy from rota.sched.base.errors import Refused
 lazy from rota.sched.store.sql.base import Base
 
 
@@ -36,7 +36,7 @@ def submit(
 ) -> Steps[list[JobRef | Refused]]:
     yield from check_packet(store.dialect, (job.args for job in jobs))
     borrowed = not own_transaction and store.dialect in MYSQL
-    if borrowed or any(map(_upserts, jobs)):
+    if borrowed or any(job.name for job in jobs):
         yield from reserve_keys(store, jobs)
     if all(job.on_conflict == "refuse" for job in jobs):
         return (yield from _submit(store, jobs, repeated=repeated, borrowed=borrowed))
@@ -56,8 +56,13 @@ def reserve_keys(store: Base, jobs: Sequence[NewJob]) -> Steps[None]:
     """
     if store.dialect in MYSQL:
         names = {t.key_id(job.name, "names of schedules") for job in jobs if job.name}
-        if ids := names | {key for job in jobs if (key := key_of(job))}:
+        if ids := names | _key_ids(jobs):
             yield from insert_missing(t.key, [{"id": each} for each in sorted(ids)])
+
+
+def _key_ids(jobs: Sequence[NewJob]) -> set[str]:
+    """The ids of the idempotency keys of jobs, and of their guards."""
+    return {each for job in jobs if (key := key_of(job)) for each in (key, guard_of(job) if job.tenant else key)}
 
 
 def _take_key(store: Base, job: NewJob, *, repeated: bool, borrowed: bool) -> Steps[JobRef | Refused]:
@@ -69,7 +74,7 @@ def _take_key(store: Base, job: NewJob, *, repeated: bool, borrowed: bool) -> St
         if _upserts(job):
             find = _named([job])  # a caller's snapshot may be old, but only it has the caller's own jobs
             seen = [(yield from find.steps()), (apart(store, find) if borrowed else None) or {}]
-            named = [job_id for each in seen for job_id, *_ in each.values()]
+            named = [job_id for each in seen for (_, its), (job_id, *_) in each.items() if its == job.tenant]
             add = partial(_submit, store, repeated=False, borrowed=borrowed)
             taken = yield from upsert(latest, job, named, add, repeated=repeated)
         else:
@@ -78,6 +83,8 @@ def _take_key(store: Base, job: NewJob, *, repeated: bool, borrowed: bool) -> St
             return taken
         (answer,) = yield from _submit(store, [taken], repeated=repeated, borrowed=borrowed)
         if job.on_conflict == "refuse" or (isinstance(answer, JobRef) and answer.id == job.id):
+            return answer
+        if isinstance(answer, Refused) and answer.args == crossed(job).args:  # no further try would free it
             return answer
 
 
@@ -89,10 +96,13 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bo
     """Stores jobs. `borrowed` means that the transaction is the caller's, in MariaDB or MySQL (see `gap_locks.py`)."""
     now = yield from store.now()
     answers: dict[int, JobRef | Refused] = dict((yield from refusals(store, jobs)))
-    unchecked = [job for job in jobs if job.name and not _upserts(job)]  # an upsert has found its name free
-    keys, named = (yield from _known_keys(jobs, now)), (yield from _named(unchecked).steps())
-    if borrowed and any(job.name not in named for job in unchecked):
-        named |= apart(store, _named(unchecked)) or {}
+    (keys, guards), named = (yield from _known_keys(jobs, now)), (yield from _named(jobs).steps())
+    if borrowed and any(job.name and (job.name, job.tenant) not in named for job in jobs):
+        named |= apart(store, _named(jobs)) or {}
+    with_tenant = {name: tenant is not None for name, tenant in named}  # by name, or by the id of a guard
+    with_tenant |= yield from _used_with_tenant(jobs, keys, guards, now)
+    for job in filter(_upserts, jobs):  # an upsert has found its name free
+        named.pop((job.name, job.tenant), None)
     # In a caller's transaction, skip the search for ids that are already stored: a caller submits each id only once.
     # Under SERIALIZABLE, the search would lock the gap in which all new jobs arrive.
     ids = set() if borrowed else (yield from _stored(jobs, repeated=repeated))
@@ -101,15 +111,19 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bo
         if n in answers:
             continue
         key = key_of(job)
-        taken = keys.get(key or "") or named.get(job.name or "")
+        taken = keys.get(key or "") or named.get((job.name, job.tenant))
         if taken is None and job.id not in ids:
+            shared = job.name or (key and guard_of(job))
+            if shared and with_tenant.setdefault(shared, bool(job.tenant)) != bool(job.tenant):
+                answers[n] = crossed(job)
+                continue
             answers[n] = JobRef(job.id, duplicate=False)
             new.append(job_row(job, now))
             ids.add(job.id)
             if key is not None:
                 keys[key] = (job.id, job.request, None)
             if job.name is not None:
-                named[job.name] = (job.id, job.request, job.submitter)
+                named[job.name, job.tenant] = (job.id, job.request, job.submitter)
             continue
         known, request, other = taken or (job.id, None, None)
         cancelled = (yield from _cancelled(known, job)) if key in keys and known != job.id else None
@@ -120,33 +134,56 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bo
         yield from add_queues(store, queues)
     if new:
         yield Query(sa.insert(t.job), new)
-    yield from _remember(jobs, {row["id"] for row in new}, now)
+    yield from _remember(jobs, {row["id"] for row in new}, guards, now)
     return [answers[n] for n in range(len(jobs))]
 
 
-def _known_keys(jobs: Sequence[NewJob], now: str) -> Steps[dict[str, Any]]:
-    """Finds the jobs that already use the keys of new ones, as (job id, request, None). Deletes expired keys."""
-    keys = [key for job in jobs if (key := key_of(job))]
+def _known_keys(jobs: Sequence[NewJob], now: str) -> Steps[tuple[dict[str, Any], set[str]]]:
+    """Finds the jobs that already use the keys of new ones, as (job id, request, None), and the ids of guards.
+
+    Deletes expired keys.
+    """
     by_key: dict[str, Any] = {}
-    for some in portions(keys):
+    guards: set[str] = set()
+    for some in portions(_key_ids(jobs)):
         rows = yield Query(locking(sa.select(t.key).where(t.key.c.id.in_(some)), t.key))
-        alive = yield from keeping_keys([row.job_id for row in rows if row.until < now and row.job_id], now)
-        by_key |= {row.id: (row.job_id, row.request, None) for row in rows if row.until >= now or row.job_id in alive}
-        if expired := [row.id for row in rows if row.id not in by_key]:
+        guards |= {row.id for row in rows if row.until and not row.job_id}
+        by_key |= {row.id: (row.job_id, row.request, None) for row in (yield from _held(rows, now))}
+        if expired := [row.id for row in rows if row.id not in by_key and row.id not in guards]:
             yield Query(Delete(t.key).where(t.key.c.id.in_(expired)))
-    return by_key
+    return by_key, guards
 
 
-def _remember(jobs: Sequence[NewJob], new: set[str], now: str) -> Steps[None]:
-    """Stores the idempotency keys of new jobs."""
-    until = shifted(now, KEY_SECONDS)
-    rows = [
-        {"id": key, "job_id": job.id, "request": job.request, "until": until}
-        for job in jobs
-        if job.id in new and (key := key_of(job))
-    ]
+def _held(rows: Sequence[Any], now: str) -> Steps[list[Any]]:
+    """Those rows of the table `key` whose job still has its key."""
+    alive = yield from keeping_keys([row.job_id for row in rows if row.until < now and row.job_id], now)
+    return [row for row in rows if row.job_id and (row.until >= now or row.job_id in alive)]
+
+
+def _used_with_tenant(
+    jobs: Sequence[NewJob], keys: Collection[str], guards: set[str], now: str
+) -> Steps[dict[str, bool]]:
+    """By the id of its guard, whether a key is in use with a tenant or without one. It has the keys that could be crossed."""
+    found = {key: False for key in keys if not t.tenant_in(key)}
+    for guard in sorted(guards & {key_of(job) for job in jobs}):
+        rows = yield Query(locking(sa.select(t.key).where(t.of_tenants(t.key, guard)), t.key))
+        for n in range(0, len(rows), MOST_KEYS):
+            found |= {guard: True} if guard not in found and (yield from _held(rows[n : n + MOST_KEYS], now)) else {}
+    return found
+
+
+def _remember(jobs: Sequence[NewJob], new: set[str], guards: set[str], now: str) -> Steps[None]:
+    """Stores the idempotency keys of new jobs, and their guards. `guards` has the ids of the stored guards."""
+    until, rows = shifted(now, KEY_SECONDS), {}
+    for job in jobs:
+        if job.id in new and (key := key_of(job)):
+            rows[key] = {"id": key, "job_id": job.id, "request": job.request, "until": until}
+            if job.tenant:
+                rows[guard_of(job)] = {"id": guard_of(job), "job_id": "", "request": "", "until": until}
+    for some in portions(guards & rows.keys()):
+        yield Query(Delete(t.key).where(t.key.c.id.in_(some)))
     if rows:
-        yield Query(sa.insert(t.key), rows)
+        yield Query(sa.insert(t.key), [rows[key] for key in sorted(rows)])
 
 
 def _cancelled(job_id: str, job: NewJob) -> Steps[str | None]:
@@ -174,11 +211,17 @@ def _may_change(job_id: str, job: NewJob, new: Sequence[dict[str, Any]]) -> Step
 
 
 @transaction()
-def _named(jobs: Sequence[NewJob]) -> Steps[dict[str, Any]]:
-    """Finds the jobs that already use the names of new ones, as (job id, request, submitter)."""
-    j, names = t.job.c, [job.name for job in jobs if job.name]
-    rows = (yield Query(sa.select(j.name, j.id, j.request, j.submitter).where(j.name.in_(names)))) if names else []
-    return {name: tuple(rest) for name, *rest in rows}
+def _named(jobs: Sequence[NewJob]) -> Steps[dict[tuple[str | None, str | None], Any]]:
+    """Finds the jobs that could keep new ones from their names, as (job id, request, submitter) by name and tenant."""
+    j, named = t.job.c, [job for job in jobs if job.name]
+    columns, rows = sa.select(j.name, j.tenant, j.id, j.request, j.submitter), []
+    if names := [job.name for job in named if not job.tenant]:
+        rows += yield Query(columns.where(j.name.in_(names)))
+    if names := sorted({str(job.name) for job in named if job.tenant}):
+        rows += yield Query(
+            columns.where(j.name.in_(names), j.name_scope.in_({"", *(job.tenant or "" for job in named)}))
+        )
+    return {(name, tenant): tuple(rest) for name, tenant, *rest in rows}
 
 
 def _stored(jobs: Sequence[NewJob], *, repeated: bool) -> Steps[set[str]]:
@@ -196,6 +239,7 @@ def job_row(job: NewJob, now: str) -> dict[str, Any]:
         **{name: getattr(job, name) for name in ("id", "name", *SUBMITTED)},
         **to_columns(job.policy.to_json() if job.policy else None),
         "request": job.request if job.name is not None else None,
+        "name_scope": None if job.name is None else job.tenant or "",
         "created_at": now,
         "paused": False,
         "version": 1,

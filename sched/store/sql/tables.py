@@ -21,6 +21,7 @@ from rota.sched.model.states import is_admitted, states_that
 from sqlalchemy.dialects.mysql import LONGTEXT
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.access import Right
+lazy from rota.sched.model.job import NewJob
 
 VERSION = 6
 """The version of the schema. Members refuse any other, so the first migration of each release raises it."""
@@ -34,10 +35,11 @@ _OPTIONS: dict[str, Any] = {
     for option, value in {"engine": "InnoDB", "charset": CHARSET, "collate": COLLATION}.items()
 }
 
+_HASH = 36
 _JSON = sa.Text().with_variant(LONGTEXT(), "mysql", "mariadb")
 _TYPES = {
     **dict.fromkeys(("job_id", "id", "waiter", "member", "replacement", "after_job", "predecessor"), sa.String(36)),
-    **dict.fromkeys(("name", "app", "queue", "tenant"), sa.String(110)),
+    **dict.fromkeys(("name", "app", "queue", "tenant", "name_scope"), sa.String(110)),
     **dict.fromkeys(("state", "outcome", "needs", "waits_for"), sa.String(20)),
     **dict.fromkeys(("step_name", "signal_name", "signal_key", "taken_by", "order_key", "call_of"), sa.String(200)),
     "call_id": sa.String(36),
@@ -76,21 +78,31 @@ def remedy_for(version: int) -> str | None:
     return None if version == VERSION else "run `rota migrate`" if version < VERSION else "upgrade Rota on this host"
 
 
-def key_id(key: str, scope: str = "") -> str:
-    """A hash of an idempotency key and its scope. Their text would be too long for an index."""
-    return hashlib.sha256(f"{scope}\0{key}".encode()).hexdigest()[:36]
+def key_id(key: str, scope: str = "", tenant: str | None = None) -> str:
+    """A hash of an idempotency key and its scope, and then the tenant. Their text would be too long for an index."""
+    return hashlib.sha256(f"{scope}\0{key}".encode()).hexdigest()[:_HASH] + (tenant or "")
 
 
-def former_id(name: str) -> str:
-    return key_id(name, "former names")
+def tenant_in(id_: str) -> str | None:
+    """The tenant in a result of `key_id`."""
+    return id_[_HASH:] or None
 
 
-def applied_id(name: str) -> str:
-    return key_id(name, "declared schedules")
+def of_tenants(table: sa.Table, id_: str) -> sa.ColumnElement[bool]:
+    """The condition that a row has this id, which has no tenant, with some tenant."""
+    return (table.c.id > id_) & (table.c.id < f"{int(id_, 16) + 1:0{_HASH}x}")
 
 
-def runner_id(key: str, scope: str) -> str:
-    return key_id(key, f"running job of {scope}")
+def former_id(name: str, tenant: str | None) -> str:
+    return key_id(name, "former names", tenant)
+
+
+def applied_id(name: str, tenant: str | None) -> str:
+    return key_id(name, "declared schedules", tenant)
+
+
+def runner_id(job: NewJob) -> str:
+    return key_id(str(job.key), f"running job of {job.scope}", job.tenant)
 
 
 def json_text(value: Any) -> str | None:
@@ -122,6 +134,27 @@ def _table(name: str, key: str, required: str, optional: str = "", *more: sa.sch
     )
 
 
+def _by_key(name: str, required: str, *more: sa.schema.SchemaItem, key: str = "id") -> sa.Table:
+    """A table whose `id` comes from `key_id`. Each row gets the tenant of its id in a column, too."""
+
+    def tenant(context: Any) -> str | None:
+        return tenant_in(context.get_current_parameters()["id"])
+
+    return sa.Table(
+        f"rota_{name}",
+        metadata,
+        *(
+            sa.Column(each, sa.String(150), primary_key=each == key, nullable=False)
+            if each == "id"
+            else _column(each, primary_key=each == key, nullable=False)
+            for each in (key, *required.split())
+        ),
+        _column("tenant", default=tenant),
+        *more,
+        **_OPTIONS,
+    )
+
+
 def _numbered(name: str, required: str, *more: sa.schema.SchemaItem, **options: Any) -> sa.Table:
     """A table whose rows get their `id` from the database."""
     number = sa.Column("id", sa.BigInteger().with_variant(sa.Integer(), "sqlite"), primary_key=True)
@@ -139,13 +172,14 @@ job = _table(
     "id",
     _JOB_REQUIRED,
     f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left zone_data ahead"
-    " members_paused changes needs missed runs next_run_at waits_for",
+    " members_paused changes needs missed runs next_run_at waits_for name_scope",
     sa.Index("rota_job_due", "queue", "is_schedule", "paused", "waits_for", "next_run_at"),
-    sa.UniqueConstraint("name", name="rota_job_name"),
+    sa.UniqueConstraint("name", "name_scope", name="rota_job_name"),
     sa.CheckConstraint("needs is null or next_run_at is null", "rota_job_waits_for_others"),
 )
 """Jobs that have not ended.
 
+`name_scope` is the tenant of a job with a name, and empty if it has none. A unique index would ignore a null.
 `ahead` has the first and the last tick that already ran before the clock was set back.
 `sched/store/postgres/schema.sql` explains `next_run_at` and `waits_for`.
 """
@@ -162,26 +196,20 @@ run = _table(
     sa.Index("rota_run_held", "waits_for", "limits", "due_at"),
 )
 """Live, dead and ended runs."""
-key = _table(
-    "key",
-    "id",
-    "job_id request until",
-    "",
-    sa.Index("rota_key_until", "until"),
-)
-"""Idempotency keys, under the id that `key_id` returns."""
+key = _by_key("key", "job_id request until", sa.Index("rota_key_until", "until"))
+"""Idempotency keys. A guard (`sched/store/postgres/schema.sql`) has an empty `job_id`, but an `until`."""
 run_checkpoint = _table("run_checkpoint", "job_id scheduled_for", "value")
-former_name = _table("former_name", "id", "job_id until")
-applied_schedule = _table("applied_schedule", "id", "memories")
+former_name = _by_key("former_name", "job_id until")
+applied_schedule = _by_key("applied_schedule", "memories")
 replaced_job = _table("replaced_job", "job_id", "replacement", "", sa.Index("rota_replaced_by", "replacement"))
-key_runner = _table("key_runner", "id", "job_id")
+key_runner = _by_key("key_runner", "job_id")
 latest_start = _table("latest_start", "scope", "began matters", "cost")
 """For each rate limit, or key of one, the time at which its latest run began (`sched/model/limits/pace.py`)."""
-former_key = _table("former_key", "job_id", "id request")
+former_key = _by_key("former_key", "id request", key="job_id")
 regating = _table("regating", "name", "again", "after_job after_tick")
 """`sched/store/postgres/schema.sql` explains the tables from `run_checkpoint` to here.
 
-Each `id` is a hash, which one of the functions above returns.
+Each `id` comes from one of the functions above.
 """
 expected = _table("expected", "job_id", "expect since", "overdue_at")
 """The schedules that have to succeed within some time (`expect`), and since when each is overdue, if it is."""

@@ -24,6 +24,7 @@ from rota.contrib.celery import adopt, beat, commits, groups, messages, sending
 from rota.sched.client import plans, wait
 from rota.sched.client.explain import explain
 from rota.sched.model.hosted_tasks import name_of
+from rota.sched.model.inheritance import INHERITANCE, Inheritance
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.testing import Sandbox
 from sqlalchemy import text
@@ -690,6 +691,19 @@ def test_revoke_finds_all_tasks_with_an_id_after_the_key_of_one_between_them_has
     assert not [job for job in box.client.jobs() if "n" in job["args"]]
     box.advance("20d")
     assert celery.calls == [1]
+
+
+@pytest.mark.parametrize("tenants", [("acme", "globex"), ("acme", None), (None, "acme")])
+def test_all_tenants_share_the_ids_of_tasks(celery, start, tenants):
+    box = start()
+    for task_id in ("runs", "revoked"):
+        for n, tenant in enumerate(tenants):
+            with INHERITANCE.set(Inheritance(tenant, None)):
+                celery.note.apply_async([n], task_id=task_id, countdown=9 + n)
+    assert {job["tenant"] for job in box.client.jobs()} == {*tenants}
+    celery.control.revoke("revoked")
+    box.advance("1m")
+    assert (noted(celery), celery.AsyncResult("revoked").state) == ([0, 1], "REVOKED")
 
 
 def test_a_retry_with_other_arguments_is_a_new_job_that_revoke_finds(celery, start):

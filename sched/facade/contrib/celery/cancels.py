@@ -1,5 +1,6 @@
 """Cancels the jobs of revoked and purged tasks, and passes a cancel, a pause and waiters on to the jobs that continue a task."""
 
+from collections import deque
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -12,6 +13,7 @@ from rota.sched.client import default
 from rota.sched.model.edits import Cancel, Cancelled, Pause
 from rota.sched.model.hosted_tasks import task_of
 from rota.sched.model.waits import waits_for
+from rota.sched.store.common.find_job import Ambiguous
 from rota.sched.store.common.needs.submit import share_waiters
 from rota.workers.hosted.reports import REPORTS, REVOKED
 lazy from rota.sched.store.views import JobView
@@ -43,16 +45,20 @@ def revoke(task_id: str, *, terminate: bool, again: bool = True) -> None:
     if not default.depth():  # a cancel joins Django's transaction, and no other
         sending.refuse_if_held_back([task_id], "revoke")
     uncommitted = task_id in sending.sent_in_transactions() and default.depth()
-    for key in sending.keys_of(task_id) if uncommitted else sending.used_keys(task_id):
+    targets = deque(f"key:{key}" for key in (sending.keys_of if uncommitted else sending.used_keys)(task_id))
+    while targets:
         try:
-            view = client.get(f"key:{key}")
+            view = client.get(target := targets.popleft())
+        except Ambiguous as error:  # in Celery, all tenants share the ids of tasks
+            targets.extendleft(error.jobs)
+            continue
         except NotFound:
             view = None
         row = view and (view.job or next(iter(view.runs), None))
         if row and row["handler"] == REVOKED:
             return
         try:
-            done, found = client.cancel(f"key:{key}", running=terminate, reason="revoked"), True
+            done, found = client.cancel(target, running=terminate, reason="revoked"), True
         except NotFound:
             continue  # the key of an ended job expires, while a job with a later key may still wait
         if view:

@@ -32,6 +32,7 @@ from rota.sched.model.policy import given
 from rota.sched.model.submission import Submission
 from rota.sched.timing.schedule import Once, at
 from rota.workers.hosted.reports import REVOKED
+lazy from rota.sched.store.common.find_job import Ambiguous
 lazy from rota.workers.running.adapters import AdaptedRun
 
 log = logging.getLogger("rota.celery")
@@ -331,8 +332,16 @@ def _submit_alone(sent: Sent, *, repeated: bool) -> None:
         report_revoked(sent.call.args, "revoked")
         return
     stored = any(other.get(name) == value for other in others for name, value in marks)
-    if not stored and all(store(key=key, on_conflict="keep").duplicate for key in keys_of(sent.task_id)):
+    if not stored and all(_is_taken(store, key) for key in keys_of(sent.task_id)):
         store(key=key_of(f"{sent.task_id}#{own['sent']}"))
+
+
+def _is_taken(store: Callable[..., JobRef], key: str) -> bool:
+    """Stores a task's job under a key, unless that key is taken."""
+    try:
+        return store(key=key, on_conflict="keep").duplicate
+    except Conflict:  # only one of the two sends has a tenant
+        return True
 
 
 def key_of(task_id: str) -> str:
@@ -348,8 +357,12 @@ def rows_of(task_id: str) -> Iterator[Mapping[str, Any]]:
     store = default.clients_of(None).blocking.store
     with suppress(NotFound):  # no job has this key, or only an uncommitted job of the caller
         for key in keys_of(task_id):
-            view = joined().run(store.show(f"key:{key}"))
-            yield from filter(None, (view.job, *view.runs, *view.dead, *view.history))
+            try:
+                views = [joined().run(store.show(f"key:{key}"))]
+            except Ambiguous as error:  # in Celery, all tenants share the ids of tasks
+                views = [joined().run(store.show(job_id)) for job_id in error.jobs]
+            for view in views:
+                yield from filter(None, (view.job, *view.runs, *view.dead, *view.history))
 
 
 @highest_limit()

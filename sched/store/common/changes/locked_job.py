@@ -60,7 +60,9 @@ def note_declared(store: Store, job_id: str, row: StoredJob, *, cancelled: bool 
     """Updates and returns the memory of a locked schedule. If it has none and no app declares it, it gets an empty one."""
     if row.name is None:
         return Memory()
-    app, known = owner(row.policy) or SUBMITTED, memories((yield from store.declarations([row.name])).get(row.name))
+    app = owner(row.policy) or SUBMITTED
+    tenant = row.tenant if app == SUBMITTED else None  # an app can give its schedule another tenant
+    known = memories((yield from store.declarations([row.name], tenant)).get(row.name))
     if app == SUBMITTED and app not in known:
         return Memory()
     memory = known.get(app, Memory())
@@ -69,7 +71,7 @@ def note_declared(store: Store, job_id: str, row: StoredJob, *, cancelled: bool 
     if cancelled:
         memory = memory.cancelled(row.paused_by, row.paused_reason)
     if memory != known.get(app):
-        yield from store.write_declarations({row.name: memories_text({**known, app: memory})})
+        yield from store.write_declarations({row.name: memories_text({**known, app: memory})}, tenant)
     return memory
 
 

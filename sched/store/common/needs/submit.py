@@ -47,12 +47,17 @@ def share_waiters(store: Store, job_id: str, others: Collection[str]) -> Steps[N
         yield from store.add_edges(new)
 
 
+def _named(text: str, waiter: NewJob) -> tuple[str, str | None, str | None]:
+    """A text that names a member, with the AMQP user and the tenant that decide which job it means."""
+    return text, waiter.submitter, waiter.tenant
+
+
 @dataclass
 class _Submit:
     """One submit.
 
     refs: for each new job, by its id, the reference to the stored job, or the reason why the store refused it.
-    stored: the id of each member that is given as a text (an id, a name or a key), by that text and the AMQP user.
+    stored: the id of each member that is given as a text (an id, a name or a key), by the result of `_named`.
     apart: the ids of the jobs that the caller has submitted directly, and not only as members.
     """
 
@@ -60,7 +65,7 @@ class _Submit:
     repeated: bool
     own_transaction: bool
     refs: dict[str, JobRef | Refused] = field(default_factory=dict)
-    stored: dict[tuple[str, str | None], str] = field(default_factory=dict)
+    stored: dict[tuple[str, str | None, str | None], str] = field(default_factory=dict)
     apart: set[str] = field(default_factory=set)
 
     def all(self, jobs: Sequence[NewJob]) -> Steps[list[JobRef | Refused]]:
@@ -111,27 +116,28 @@ class _Submit:
 
         An AMQP user needs the right to change a member, because the user could cancel it through the batch.
         """
-        texts = {(each, job.submitter): job.scope for job in waiters for each in job.needs if isinstance(each, str)}
-        for (text, user), scope in texts.items():
+        texts = {_named(each, job): job.scope for job in waiters for each in job.needs if isinstance(each, str)}
+        for (text, user, tenant), scope in texts.items():
             span = id_range(text)
             if user is None and span and span.low == text:  # `_check_known` looks for all of these at once
-                self.stored[text, user] = text
+                self.stored[text, user, tenant] = text
                 continue
             try:
                 sender = None if user is None else Sender(user, ["change"], scope)
-                self.stored[text, user] = yield from find_job(self.store, text, sender)
+                self.stored[text, user, tenant] = yield from find_job(self.store, text, sender, prefer=tenant)
             except Refused as error:
                 raise type(error)(f"needs: {error}") from None
 
-    def _id(self, member: NewJob | str, user: str | None) -> str:
+    def _id(self, member: NewJob | str, waiter: NewJob | None) -> str:
         if isinstance(member, str):
-            return self.stored[member, user]
+            assert waiter is not None
+            return self.stored[_named(member, waiter)]
         ref = self.refs[member.id]
         assert isinstance(ref, JobRef)
         return ref.id
 
     def _edges(self, job: NewJob) -> list[Edge]:
-        members = {self._id(each, job.submitter): each for each in job.needs}
+        members = {self._id(each, job): each for each in job.needs}
         regardless = job.policy.needs == "end"
         return [
             Edge(job.id, place, member, regardless, self._is_own(each), self._is_leaf(each))

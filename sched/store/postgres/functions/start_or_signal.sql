@@ -17,6 +17,7 @@ declare
   own_key constant text := coalesce(signal_key, gen_random_uuid()::text);
   receipt constant text := encode(sha256(convert_to(key || chr(10) || own_key, 'UTF8')), 'hex');
   hash constant text := encode(sha256(convert_to(rota.canonical_json(jsonb_build_array(signal, given)), 'UTF8')), 'hex');
+  owner constant text := coalesce(tenant, '');
   known record;
   former uuid;
   job uuid;
@@ -34,9 +35,11 @@ begin
     'request', hash, 'when', jsonb_strip_nulls(jsonb_build_object('after', extract(epoch from after)::float8)))::text
   into request from rota.job j where j.id = job;
 
-  insert into rota.key as k values ('', key, job, '', 'epoch'), ('receipts/', receipt, job, '', 'epoch')
+  insert into rota.key as k (scope, key, tenant, job_id, request, until)
+  select x.*, job, '', 'epoch' from (values ('', key, '') union values ('', key, owner), ('receipts/', receipt, owner)) x order by 1, 3
   on conflict on constraint key_pkey do update set until = k.until where false;
-  select k.job_id, k.request into known from rota.key k where k.scope = 'receipts/' and k.key = receipt and k.until > clock_timestamp();
+  select k.job_id, k.request into known from rota.key k where k.scope = 'receipts/' and k.key = receipt and k.tenant = owner
+    and k.until > clock_timestamp();
   if found then
     if known.request <> hash then
       raise exception using errcode = 'unique_violation', message = concat('signal_key ', quote_literal(signal_key),
@@ -46,14 +49,20 @@ begin
     return known.job_id;
   end if;
 
-  select k.job_id into former from rota.key k where k.scope = '' and k.key = key and k.until > 'epoch';
+  perform rota.check_key_tenant(key, tenant);
+  select k.job_id into former from rota.key k where k.scope = '' and k.key = key and k.tenant = owner and k.until > 'epoch';
   if exists (select from rota.job j where j.id = former union all select from rota.run r where r.job_id = former) then
     verdict := rota.store_signal(former, null, signal, given, own_key, session_user, request);
   end if;
   if verdict = 'ended' then
-    insert into rota.former_key select k.job_id, k.scope, k.key, k.request from rota.key k
-    where k.scope = '' and k.key = key and exists (select from rota.dead d where d.job_id = former) on conflict do nothing;
-    update rota.key k set job_id = job, request = hash, until = clock_timestamp() + interval '604800 s' where k.scope = '' and k.key = key;
+    insert into rota.former_key select k.job_id, k.scope, k.key, k.request, k.tenant from rota.key k
+    where k.scope = '' and k.key = key and k.tenant = owner and exists (select from rota.dead d where d.job_id = former) on conflict do nothing;
+    if tenant is not null then
+      update rota.key k set until = 'epoch' where k.scope = '' and k.key = key and k.tenant = owner;
+      perform rota.guard_key('', key, tenant);
+    end if;
+    update rota.key k set job_id = job, request = hash, until = clock_timestamp() + interval '604800 s'
+    where k.scope = '' and k.key = key and k.tenant = owner;
     verdict := rota.store_signal(job, null, signal, given, own_key, session_user, request, true);
     -- These keep their place before the new signal. A scheduler decides about those of a job that has not succeeded.
     update rota.signal g set job_id = job, founder = false where g.job_id = former and g.follows and g.taken_by is null and g.key <> own_key
@@ -67,7 +76,8 @@ begin
       case verdict when 'schedule' then 'is a schedule: use another key' when 'conflict' then 'has another signal with this signal_key: use another one'
         else 'already has 10000 signals, which is the limit: let its handler return from time to time' end);
   end if;
-  update rota.key k set job_id = job, request = hash, until = clock_timestamp() + interval '604800 s' where k.scope = 'receipts/' and k.key = receipt;
+  update rota.key k set job_id = job, request = hash, until = clock_timestamp() + interval '604800 s'
+  where k.scope = 'receipts/' and k.key = receipt and k.tenant = owner;
   return job;
 end $$;
 

@@ -118,13 +118,17 @@ begin
       rota.canonical_json(submit.args), ']');
     hash := encode(sha256(convert_to(body, 'UTF8')), 'hex');
     loop
-      insert into rota.key as k (scope, key, job_id, request, until)
-      values ('', submit.key, job, hash, clock_timestamp() + interval '604800 s')
-      on conflict (scope, key) do update
+      insert into rota.key as k (scope, key, tenant, job_id, request, until)
+      select '', submit.key, coalesce(submit.tenant, ''), job, hash, clock_timestamp() + interval '604800 s'
+      where case when submit.tenant is null then true else rota.guard_key('', submit.key, submit.tenant) end
+      on conflict (scope, key, tenant) do update
         set job_id = excluded.job_id, request = excluded.request, until = excluded.until
-        where k.until < clock_timestamp() and not rota.key_lives(k.job_id, k.until);
+        where case when k.job_id is null then not rota.key_is_held(k.scope, k.key, null)
+          else k.until < clock_timestamp() and not rota.key_lives(k.job_id, k.until) end;
       exit when found;
-      select k.job_id, k.request into known from rota.key k where k.scope = '' and k.key = submit.key;
+      perform rota.check_key_tenant(submit.key, submit.tenant);
+      select k.job_id, k.request into known from rota.key k
+      where k.scope = '' and k.key = submit.key and k.tenant = coalesce(submit.tenant, '') and k.job_id is not null;
       if known.request = hash then
         if exists (select from rota.history h where h.job_id = known.job_id and h.outcome = 'cancelled') then
           raise exception using errcode = 'unique_violation', message = concat('key ', quote_literal(submit.key), ' belongs to job ',
@@ -133,7 +137,7 @@ begin
         return known.job_id;
       elsif found then
         raise exception using errcode = 'unique_violation', message = concat('key ', quote_literal(submit.key), ' belongs to job ',
-          known.job_id, ', which has another request: use another key, or send the same handler, args, queue, tenant and time');
+          known.job_id, ', which has another request: use another key, or send the same handler, args, queue and time');
       end if;
     end loop;
   end if;

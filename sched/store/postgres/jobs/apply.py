@@ -6,12 +6,12 @@ from rota.sched.store.postgres.jobs.changes import CANCEL_JOBS
 from rota.sched.store.transaction import Query, Steps
 
 LOCK = "select from pg_advisory_xact_lock(hashtext('rota'), hashtext('declared schedules'))"
-READ = "select name, memories::text from rota.applied_schedule where name = any(%s::text[])"
+READ = "select name, memories::text from rota.applied_schedule where name = any(%s::text[]) and tenant = %s"
 WRITE = """
-insert into rota.applied_schedule (name, memories) select * from unnest(%s::text[], %s::jsonb[]) order by 1
-on conflict (name) do update set memories = excluded.memories
+insert into rota.applied_schedule (tenant, name, memories) select %s::text, * from unnest(%s::text[], %s::jsonb[]) order by 2
+on conflict (name, tenant) do update set memories = excluded.memories
 """
-FORMER_JOBS = "select name, job_id::text from rota.former_name where name = any(%s::text[])"
+FORMER_JOBS = "select name, job_id::text from rota.former_name where name = any(%s::text[]) and tenant = %s"
 DECLARED = "select id::text from rota.job where name is not null and (app = %s or name = any(%s::text[]))"
 WORKERS = """
 select id, state = 'live' from rota.member
@@ -31,16 +31,16 @@ def declaring_workers(app: str, seconds: float) -> Steps[list[tuple[int, bool]]]
     return [(member, live) for member, live in (yield Query(WORKERS, [seconds, app]))]
 
 
-def declarations(names: Sequence[str]) -> Steps[dict[str, str]]:
-    return dict((yield Query(READ, [list(names)])))
+def declarations(names: Sequence[str], tenant: str | None = None) -> Steps[dict[str, str]]:
+    return dict((yield Query(READ, [list(names), tenant or ""])))
 
 
-def write_declarations(texts: Mapping[str, str]) -> Steps[None]:
-    yield Query(WRITE, [list(texts), list(texts.values())])
+def write_declarations(texts: Mapping[str, str], tenant: str | None = None) -> Steps[None]:
+    yield Query(WRITE, [tenant or "", list(texts), list(texts.values())])
 
 
-def former_jobs(names: Sequence[str]) -> Steps[dict[str, str]]:
-    return dict((yield Query(FORMER_JOBS, [list(names)])))
+def former_jobs(names: Sequence[str], tenant: str | None = None) -> Steps[dict[str, str]]:
+    return dict((yield Query(FORMER_JOBS, [list(names), tenant or ""])))
 
 
 def end_schedule(job_id: str, why: str) -> Steps[bool]:

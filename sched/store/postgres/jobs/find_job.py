@@ -11,12 +11,20 @@ def _ends(table: str, column: str) -> str:
     return f"({within} limit 3) union all ({within} desc limit 1)"
 
 
-WITH_KEY = """
-select job_id::text, 1 as rank from rota.key
-where scope = %(scope)s and key = %(key)s and (until > clock_timestamp() or rota.key_lives(job_id, until))
-union all select job_id::text, 2 from rota.former_name where name = %(key)s and until > clock_timestamp()
-order by rank limit 1
+def _with_key(condition: str) -> str:
+    return f"""
+with held as (
+  select job_id, tenant from rota.key where scope = %(scope)s and key = %(key)s {condition} and job_id is not null
+    and (until > clock_timestamp() or rota.key_lives(job_id, until)))
+select job_id::text, tenant from held
+union all select job_id::text, tenant from rota.former_name
+where name = %(key)s {condition} and until > clock_timestamp() and not exists (select from held)
 """
+
+
+WITH_KEY, WITH_KEY_OF_TENANT = _with_key(""), _with_key("and tenant = %(tenant)s")
+NAMED = "select id::text, coalesce(tenant, '') from rota.job where name = %(name)s"
+NAMED_OF_TENANT = f"{NAMED} and coalesce(tenant, '') = %(tenant)s"
 
 FIND = f"select distinct id::text from ({' union all '.join(_ends(*place) for place in PLACES)}) x order by 1 limit 5"
 
@@ -28,12 +36,13 @@ def tenant_of(job_id: str) -> Steps[str | None]:
     return first_value(TENANT, {"id": job_id})
 
 
-def jobs_named(name: str) -> Steps[list[str]]:
-    return [job_id for (job_id,) in (yield Query("select id::text from rota.job where name = %s", [name]))]
+def jobs_named(name: str, tenant: str | None = None) -> Steps[dict[str, str]]:
+    return dict((yield Query(NAMED if tenant is None else NAMED_OF_TENANT, {"name": name, "tenant": tenant})))
 
 
-def jobs_with_key(key: str, scope: str = "") -> Steps[list[str]]:
-    return [job_id for job_id, _ in (yield Query(WITH_KEY, {"key": key, "scope": scope}))]
+def jobs_with_key(key: str, scope: str = "", tenant: str | None = None) -> Steps[dict[str, str]]:
+    values = {"key": key, "scope": scope, "tenant": tenant}
+    return dict((yield Query(WITH_KEY if tenant is None else WITH_KEY_OF_TENANT, values)))
 
 
 def jobs_between(span: IdRange) -> Steps[list[str]]:

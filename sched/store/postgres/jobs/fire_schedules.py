@@ -136,7 +136,7 @@ moved as (
     %(move_missed)s::int[], %(move_zone_data)s::text[]) x(id, next, delay, runs, missed, zone_data)
   where {SAME_JOB}
 ),
-gone as (delete from rota.job where id = any(%(over_ids)s::uuid[]) returning id, name),
+gone as (delete from rota.job where id = any(%(over_ids)s::uuid[]) returning id, name, tenant),
 remembered as ({REMEMBER}),
 held as (
   update rota.job set waits_for = 'limit' where id = any(%(held_ids)s::uuid[])

@@ -120,7 +120,9 @@ def count_letters(name: str) -> Steps[int]:
 
 @transaction(single=True, again=True, reads=True)
 def used_keys(keys: Sequence[str]) -> Steps[list[str]]:
-    used = yield Query("select key from rota.key where scope = '' and key = any(%s)", [list(keys)])
+    used = yield Query(
+        "select key from rota.key where scope = '' and key = any(%s) and job_id is not null", [list(keys)]
+    )
     return [key for key in keys if (key,) in used]
 
 

@@ -19,19 +19,20 @@ from rota.sched.store.postgres.fragments import (
     array,
     tick,
 )
+from rota.sched.store.postgres.jobs.submit import reserve_keys
 from rota.sched.store.transaction import Query, Steps, first_value
 
-_OF_KEY = "where scope = %s and key = %s"
+_OF_KEY = "where scope = %s and key = %s and tenant = %s"
 # Under SERIALIZABLE, a search for a missing key would conflict with every transaction that stores a nearby key. So the
 # statement first inserts an expired row, which conflicts with none of them.
 LOCK_KEY = """
 with free as (
-  insert into rota.key as k (scope, key, job_id, request, until)
-  select %(scope)s, %(key)s, %(id)s::uuid, '', 'epoch' where current_setting('transaction_isolation') = 'serializable'
-  on conflict (scope, key) do update set until = k.until where k.until = 'epoch' returning true
+  insert into rota.key as k (scope, key, tenant, job_id, request, until)
+  select %(scope)s, %(key)s, %(tenant)s, %(id)s::uuid, '', 'epoch' where current_setting('transaction_isolation') = 'serializable'
+  on conflict (scope, key, tenant) do update set until = k.until where k.until = 'epoch' returning true
 )
 select job_id::text from rota.key
-where scope = %(scope)s and key = %(key)s and until > 'epoch' and not exists (select from free) for update
+where scope = %(scope)s and key = %(key)s and tenant = %(tenant)s and until > 'epoch' and not exists (select from free) for update
 """
 FREE_KEY = f"update rota.key set until = 'epoch' {_OF_KEY}"
 IS_THERE = """
@@ -47,7 +48,8 @@ REPLACEMENTS = "select job_id::text, replacement::text from rota.replaced_job wh
 REPLACED_BY = "select job_id::text, replacement::text from rota.replaced_job where replacement = any(%s::uuid[])"
 
 NOTE_RUNNER = """
-insert into rota.key_runner (scope, key, job_id) values (%s, %s, %s) on conflict (scope, key) do update set job_id = excluded.job_id
+insert into rota.key_runner (scope, key, tenant, job_id) values (%s, %s, %s, %s)
+on conflict (scope, key, tenant) do update set job_id = excluded.job_id
 """
 
 RUNNER = f"select job_id::text from rota.key_runner {_OF_KEY}"
@@ -83,20 +85,27 @@ select job_id::text, {tick("scheduled_for")}, pg_notify('{WAKE_CHANNEL}', '{SLOT
 """
 
 NOTE_FORMER = f"""
-insert into rota.former_key select job_id, scope, key, request from rota.key k
+insert into rota.former_key select job_id, scope, key, request, tenant from rota.key k
 {_OF_KEY} and exists (select from rota.dead d where d.job_id = k.job_id) on conflict do nothing
 """
 HOLDERS = """
-select f.job_id::text, f.scope, f.key, (select k.job_id::text from rota.key k where (k.scope, k.key) = (f.scope, f.key) for update)
-from unnest(%s::uuid[]) x(id) join rota.former_key f on f.job_id = x.id order by f.scope, f.key
+select f.job_id::text, f.scope, f.key, f.tenant,
+  (select k.job_id::text from rota.key k where (k.scope, k.key, k.tenant) = (f.scope, f.key, f.tenant) for update)
+from unnest(%s::uuid[]) x(id) join rota.former_key f on f.job_id = x.id order by f.scope, f.key, f.tenant
 """
 READ_HOLDERS = HOLDERS.replace(" for update", "")
 GIVE_BACK = f"""
 with back as (delete from rota.former_key where job_id = %s returning *),
-former as (insert into rota.former_key select k.job_id, scope, key, k.request from rota.key k join back using (scope, key) on conflict do nothing)
-insert into rota.key (scope, key, job_id, request, until)
-select scope, key, job_id, request, clock_timestamp() + interval '{KEY_SECONDS} s' from back
-on conflict (scope, key) do update set job_id = excluded.job_id, request = excluded.request, until = excluded.until
+former as (
+  insert into rota.former_key select k.job_id, scope, key, k.request, tenant from rota.key k join back using (scope, key, tenant)
+  where k.job_id is not null on conflict do nothing),
+guard as (
+  insert into rota.key (scope, key, request, until) select scope, key, '', clock_timestamp() from back
+  where tenant <> '' and not exists (select from rota.key k where (k.scope, k.key, k.tenant) = (back.scope, back.key, ''))
+  on conflict do nothing)
+insert into rota.key (scope, key, tenant, job_id, request, until)
+select scope, key, tenant, job_id, request, clock_timestamp() + interval '{KEY_SECONDS} s' from back
+on conflict (scope, key, tenant) do update set job_id = excluded.job_id, request = excluded.request, until = excluded.until
 """
 
 
@@ -115,12 +124,19 @@ def is_stopped(key: RunKey) -> Steps[bool]:
     )
 
 
+def _key(job: NewJob) -> list[str | None]:
+    return [job.scope, job.key, job.tenant or ""]
+
+
 def lock_key(job: NewJob) -> Steps[str | None]:
-    return first_value(LOCK_KEY, {"scope": job.scope, "key": job.key, "id": job.id})
+    if job.tenant:  # every submit locks the guard first
+        yield from reserve_keys([job])
+    values = {"scope": job.scope, "key": job.key, "tenant": job.tenant or "", "id": job.id}
+    return (yield from first_value(LOCK_KEY, values))
 
 
 def free_key(job: NewJob) -> Steps[None]:
-    yield Query(FREE_KEY, [job.scope, job.key])
+    yield Query(FREE_KEY, _key(job))
 
 
 def has_future(job_id: str) -> Steps[bool]:
@@ -147,20 +163,20 @@ def replaced_by(ids: Sequence[str]) -> Steps[dict[str, str]]:
 
 
 def note_runner(job: NewJob, runner: str) -> Steps[None]:
-    yield Query(NOTE_RUNNER, [job.scope, job.key, runner])
+    yield Query(NOTE_RUNNER, [*_key(job), runner])
 
 
 def runner(job: NewJob) -> Steps[str | None]:
-    return first_value(RUNNER, [job.scope, job.key])
+    return first_value(RUNNER, _key(job))
 
 
 def note_former(job: NewJob, former: str) -> Steps[None]:  # noqa: ARG001 - the key has it
-    yield Query(NOTE_FORMER, [job.scope, job.key])
+    yield Query(NOTE_FORMER, _key(job))
 
 
 def key_holders(ids: Sequence[str], *, lock: bool = False) -> Steps[dict[str, tuple[object, str | None]]]:
     rows = yield Query(HOLDERS if lock else READ_HOLDERS, [array(ids)])
-    return {job_id: ((scope, key), holder) for job_id, scope, key, holder in rows}
+    return {job_id: (tuple(key), holder) for job_id, *key, holder in rows}
 
 
 def lock_former_keys(ids: Sequence[str]) -> Steps[dict[str, tuple[object, str | None]]]:

@@ -14,7 +14,7 @@ KEEP = f"""
 insert into rota.key as k (scope, key, job_id, request, until)
 select %(scope)s, key, %(job)s::uuid, value, clock_timestamp() + interval '{KEY_SECONDS} s'
 from unnest((select %(keys)s::text[]), (select %(values)s::text[])) x(key, value) order by key
-on conflict (scope, key) do update set request = case when %(replace)s then excluded.request else k.request end
+on conflict (scope, key, tenant) do update set request = case when %(replace)s then excluded.request else k.request end
 returning key, request
 """
 

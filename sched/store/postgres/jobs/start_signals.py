@@ -13,13 +13,16 @@ from rota.sched.store.postgres.jobs.steps import waking
 from rota.sched.store.postgres.key_order import job_order
 from rota.sched.store.transaction import Query, Steps, first_value
 
-_OF_KEY = "rota.key where scope = %(scope)s and key = %(key)s"
-READ_KEY = f"select job_id::text, request from {_OF_KEY} and until > clock_timestamp()"
+_OF_KEY = "rota.key where scope = %(scope)s and key = %(key)s and tenant = %(tenant)s"
+READ_KEY = f"select job_id::text, request from {_OF_KEY} and until > clock_timestamp() and job_id is not null"
 WRITE_KEY = f"""
 update rota.key set job_id = %(id)s, request = %(request)s, until = clock_timestamp() + interval '{KEY_SECONDS} s'
-where scope = %(scope)s and key = %(key)s
+where scope = %(scope)s and key = %(key)s and tenant = %(tenant)s
 """
-KEY_IS_LOCKED = f"select exists (select from {_OF_KEY}) and (select true from {_OF_KEY} for update skip locked) is null"
+_WITH_GUARD = "rota.key where scope = %(scope)s and key = %(key)s and tenant in ('', %(tenant)s)"
+KEY_IS_LOCKED = f"""
+select (select count(*) from {_WITH_GUARD}) > (select count(*) from (select from {_WITH_GUARD} for update skip locked) k)
+"""
 
 _UNREAD = "g.follows and g.taken_by is null"
 UNREAD = f"""
@@ -54,7 +57,7 @@ where job_id = %s and begun_at is null and lineage is null and order_key is null
 
 
 def _key(job: NewJob) -> dict[str, str | None]:
-    return {"scope": job.scope, "key": job.key, "id": job.id, "request": job.request}
+    return {"scope": job.scope, "key": job.key, "tenant": job.tenant or "", "id": job.id, "request": job.request}
 
 
 def read_key(job: NewJob) -> Steps[tuple[str, str] | None]:

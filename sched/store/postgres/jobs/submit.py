@@ -16,7 +16,7 @@ from typing import Any
 from psycopg.types.json import Jsonb
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.storable import for_jsonb
-from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, NewJob, repetition
+from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, NewJob, crossed, repetition
 from rota.sched.store.common.submit import refusals
 from rota.sched.store.postgres.fragments import (
     ADD_QUEUES,
@@ -75,22 +75,25 @@ _BETWEEN = "\x1e"
 """Separates the arguments of jobs that are alike. JSON text cannot contain this character."""
 
 # Takes the idempotency keys of the new jobs. If a key is still in use, the new job with that key is not stored.
+# `offset 0` makes the statement lock guards and keys in one order.
 KEYED = f"""keyed as (
-  insert into rota.key as k (scope, key, job_id, request, until)
-  select scope, key, id, request, clock_timestamp() + interval '{KEY_SECONDS} s'
-  from input where key is not null order by scope, key
-  on conflict (scope, key) do update
+  insert into rota.key as k (scope, key, tenant, job_id, request, until)
+  select scope, key, coalesce(tenant, ''), id, request, clock_timestamp() + interval '{KEY_SECONDS} s'
+  from (select scope, key, tenant, id, request from input where key is not null order by scope, key, tenant offset 0) i
+  where case when tenant is null then true else rota.guard_key(scope, key, tenant) end
+  on conflict (scope, key, tenant) do update
     set job_id = excluded.job_id, request = excluded.request, until = excluded.until
-    where k.until < clock_timestamp() and not rota.key_lives(k.job_id, k.until)
+    where case when k.job_id is null then not rota.key_is_held(k.scope, k.key, null)
+      else k.until < clock_timestamp() and not rota.key_lives(k.job_id, k.until) end
   returning scope, key, job_id
 ),
 """
 # Locks idempotency keys in a fixed order, so that two submits cannot deadlock. An unused key gets a row that has
 # already expired, so that there is a row to lock. `where false` locks a row without changing it.
 RESERVE_KEYS = """
-insert into rota.key as k (scope, key, job_id, request, until)
-select *, '', 'epoch' from unnest(%s::text[], %s::text[], %s::uuid[]) order by 1, 2
-on conflict (scope, key) do update set until = k.until where false
+insert into rota.key as k (scope, key, tenant, job_id, request, until)
+select *, '', 'epoch' from unnest(%s::text[], %s::text[], %s::text[], %s::uuid[]) order by 1, 2, 3
+on conflict (scope, key, tenant) do update set until = k.until where false
 """
 NEW_QUEUES = """known as (
   insert into rota.queue (name)
@@ -98,6 +101,7 @@ NEW_QUEUES = """known as (
   on conflict do nothing
 ),
 """
+_BY_NAME = '(select * from input order by name collate "C", id offset 0)'
 MISSING_QUEUES = (
     "select name from unnest(%s::text[]) x(name) where not exists (select from rota.queue q where q.name = x.name)"
 )
@@ -199,9 +203,9 @@ with input as materialized (
   select i.id, {_PART.format("i.id")}, {_times("i.tick", "i.delay", recurring=recurring)},
     {columns(_STORED, "i")}, clock_timestamp()
     {", i.waits_for, i.schedule, i.name, i.zone_data, case when i.name is not null then i.request end, (i.schedule ->> 'max_runs')::int" if recurring else ""}
-  from input i
-  {"where i.key is null or exists (select from keyed k where k.job_id = i.id)" if keyed else ""}
-  order by {'i.name collate "C", ' if recurring else ""}i.id
+  from {_BY_NAME if recurring else "input"} i
+  where {"(i.key is null or exists (select from keyed k where k.job_id = i.id))" if keyed else "true"}
+  {"and case when i.name is null then true else rota.claim_name(i.name, i.tenant) end" if recurring else "order by i.id"}
   on conflict do nothing
   returning id, part, queue, next_run_at, schedule
 )
@@ -223,10 +227,18 @@ select i.id::text, coalesce(k.job_id, j.id, (select o.id from rota.job o where o
     where h.job_id = k.job_id and h.outcome = 'cancelled' and not (i.recurring and h.claimed_at is not null)
     limit 1) end,
   j.submitter is distinct from i.submitter and not {may("j", "array['change']", "i.submitter")}
-from unnest(%(id)s::uuid[], %(scope)s::text[], %(key)s::text[], %(name)s::text[], %(recurring)s::boolean[], %(submitter)s::text[])
-  i(id, scope, key, name, recurring, submitter)
-left join rota.key k on k.scope = i.scope and k.key = i.key and (k.until >= clock_timestamp() or rota.key_lives(k.job_id, k.until))
-left join rota.job j on j.name = i.name
+from unnest(%(id)s::uuid[], %(scope)s::text[], %(key)s::text[], %(name)s::text[], %(recurring)s::boolean[], %(submitter)s::text[],
+  %(tenant)s::text[]) i(id, scope, key, name, recurring, submitter, tenant)
+left join rota.key k on k.scope = i.scope and k.key = i.key and k.tenant = coalesce(i.tenant, '')
+  and (k.until >= clock_timestamp() or rota.key_lives(k.job_id, k.until))
+left join rota.job j on j.name = i.name and coalesce(j.tenant, '') = coalesce(i.tenant, '')
+"""
+# Finds the new jobs that have a tenant while a job without one has their key or name, or the reverse.
+CROSSED = """
+select i.id::text from unnest(%(id)s::uuid[], %(scope)s::text[], %(key)s::text[], %(name)s::text[], %(tenant)s::text[])
+  i(id, scope, key, name, tenant)
+where case when i.name is null then rota.key_is_crossed(i.scope, i.key, i.tenant)
+  else (select (j.tenant is null) <> (i.tenant is null) from rota.job j where j.name = i.name limit 1) end
 """
 
 
@@ -275,8 +287,7 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, always_wake:
         now = datetime.fromisoformat(text)
     new_queues: bool | None = False
     while left := [job for job in jobs if job.id not in answers]:
-        # A statement can insert a key only once, and upserts of one name have to keep their order.
-        once = {_identity(job): job for job in reversed(left)}
+        once = _next_round(left)
         for key, job in sorted(each for each in once.items() if each[1].on_conflict != "refuse"):
             taken = yield from _take_over(store, job, repeated=repeated, always_wake=always_wake)
             if isinstance(taken, JobRef):
@@ -295,6 +306,19 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, always_wake:
     return [answers[job.id] for job in jobs]
 
 
+def _next_round(jobs: Sequence[NewJob]) -> dict[tuple[str, ...], NewJob]:
+    """The first job with each key or name, for each tenant. Jobs with a tenant and without one do not share a round.
+
+    A statement can insert a key only once, and upserts of one name have to keep their order.
+    """
+    first = {_identity(job): job for job in reversed(jobs)}
+    return {
+        (*identity, job.tenant or ""): job
+        for job in reversed(jobs)
+        if (first[identity := _identity(job)].tenant is None) == (job.tenant is None)
+    }
+
+
 def _identity(job: NewJob) -> tuple[str, str, str]:
     return (job.name, "", "") if job.name else ("", job.scope, job.key or job.id)
 
@@ -310,16 +334,17 @@ def _take_over(store: Base, job: NewJob, *, repeated: bool, always_wake: bool) -
         plain = [each._replace(on_conflict="refuse") for each in jobs]
         return store.submit(plain, own_transaction=not always_wake).steps()
 
-    taken = yield from upsert(store, job, (yield from store.jobs_named(job.name)), add, repeated=repeated)
+    named = yield from store.jobs_named(job.name, job.tenant or "")
+    taken = yield from upsert(store, job, named, add, repeated=repeated)
     if always_wake and isinstance(taken, JobRef):
         yield from wake_at_commit(taken.id)
     return taken
 
 
 def reserve_keys(jobs: Sequence[NewJob]) -> Steps[None]:
-    ids = {(job.scope, job.key): job.id for job in jobs}
-    scopes, keys = zip(*ids, strict=True)
-    yield Query(RESERVE_KEYS, [quoted(scopes), quoted_or_null(keys), array(ids.values())])
+    ids = {(job.scope, job.key, tenant): job.id for job in jobs for tenant in ("", job.tenant or "")}
+    scopes, keys, tenants = zip(*ids, strict=True)
+    yield Query(RESERVE_KEYS, [quoted(scopes), quoted_or_null(keys), quoted(tenants), array(ids.values())])
 
 
 def add_queues_apart(store: Base, queues: Iterable[str]) -> Steps[bool]:
@@ -380,9 +405,12 @@ def _store(
     answers: dict[str, JobRef | Refused] = {job_id: JobRef(job_id, duplicate=False) for job_id in _ids(rows)}
     missed = {job.id: job for job in jobs if job.id not in answers and job.on_conflict == "refuse"}
     if missed:
-        names = ("id", "scope", "key", "name", "recurring", "submitter")
+        names = ("id", "scope", "key", "name", "recurring", "submitter", "tenant")
         rows = yield Query(KNOWN, _arrays(list(missed.values()), names))
         answers |= {job_id: repetition(missed[job_id], *known) for job_id, *known in rows if known[0] is not None}
+    if left := {job.id: job for job in jobs if job.id not in answers and (job.key or job.name)}:
+        rows = yield Query(CROSSED, _arrays(list(left.values()), ("id", "scope", "key", "name", "tenant")))
+        answers |= {job_id: crossed(left[job_id]) for (job_id,) in rows}
     return answers
 
 

@@ -272,7 +272,7 @@ def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     if kind == "day":
         return Page((yield from past_days(sizes=True)))
     if which.job is not None:
-        which = replace(which, job=(yield from find_job(store, which.job)))
+        which = replace(which, job=(yield from find_job(store, which.job, prefer=which.tenant)))
     if kind == "cause":
         return Page((yield from _causes(which)))
     if which.day is not None:

@@ -34,7 +34,9 @@ _ENDED_LATELY = f"""coalesce((select true from rota.history h
 _ITS_RUN = f"job_id = k.job_id and k.scope = concat('{OF_RUN}', job_id, '@', {tick('scheduled_for')}) limit 1"
 FORGET_KEYS = f"""
 with old as materialized (
-  select ctid as place, case when not starts_with(k.scope, '{OF_RUN}') then {_NEEDED} or {_ENDED_LATELY}
+  select ctid as place, case when k.job_id is null then coalesce((
+      select true from rota.key o where o.scope = k.scope and o.key = k.key and o.tenant > '' limit 1), false)
+    when not starts_with(k.scope, '{OF_RUN}') then {_NEEDED} or {_ENDED_LATELY}
     else coalesce((select true from rota.run where {_ITS_RUN}), (select true from rota.dead where {_ITS_RUN}), false) end as needed
   from rota.key k where until < (select clock_timestamp() - interval '{KEY_RECHECK_SECONDS} s')
   order by until limit %s for update of k skip locked

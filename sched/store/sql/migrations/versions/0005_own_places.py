@@ -49,10 +49,10 @@ _NO_JOB = "'00000000-0000-0000-0000-000000000000'"
 # An id is a hash, so a former name looks like the runner of a key. The copy in the wrong table is never looked up.
 _FROM_KEYS = {
     "run_checkpoint": ("job_id, substr(request, 1, 27), substr(request, 28)", f"{_CHECKPOINT} and job_id <> ''"),
-    "applied_schedule": ("id, request", f"job_id = {_NO_JOB}"),
+    "applied_schedule (id, memories)": ("id, request", f"job_id = {_NO_JOB}"),
     "replaced_job": ("job_id, request", "length(request) = 36 and until < '9999'"),
-    "former_name": ("id, job_id, until", "request = '' and job_id <> ''"),
-    "key_runner": ("id, job_id", "request = '' and job_id <> ''"),
+    "former_name (id, job_id, until)": ("id, job_id, until", "request = '' and job_id <> ''"),
+    "key_runner (id, job_id)": ("id, job_id", "request = '' and job_id <> ''"),
     "regating": ("'pass', true, null, null", "job_id = '' and until > '9999'"),
 }
 
