@@ -288,6 +288,7 @@ VALUES = (
     rota.HandlerFigures,
     rota.HandlerPeriod,
     rota.DayRow,
+    rota.LimitRow,
     rota.StatusView,
     rota.Event,
     rota.testing.Ran,

@@ -11,18 +11,10 @@ from rota.sched.base.errors import Unreachable
 lazy from rota.cli.render import output
 lazy from rota.sched.client.client import Client
 lazy from rota.sched.client.explain.reasons import why_paused
-lazy from rota.sched.client.members import outlasting_begun
-lazy from rota.sched.model.limits import (
-    EnforceLimits,
-    LimitChange,
-    PauseLimit,
-    SetLimit,
-    UnsetLimit,
-    check_limit_name,
-    key_text,
-)
+lazy from rota.sched.model.limits import key_text
+lazy from rota.sched.model.limits.gates import given_key
 lazy from rota.sched.model.policy import positive
-lazy from rota.sched.store.views import Filter, Row
+lazy from rota.sched.store.views import Row
 
 group = add_group("limits", "List limits, and change them without a deployment.")
 KEY = {
@@ -39,7 +31,7 @@ Name = Annotated[
 @command("rota limits list", "rota limits list --json", group=group)
 def list_(client: Client) -> None:
     """List all limits, with the numbers of their active and held runs."""
-    limits = client.run(client.store.limits())
+    limits = _rows(client)
     columns: output.Columns = {
         "LIMIT": "name",
         "RULES": "rules",
@@ -72,14 +64,16 @@ def set_(name: Name, client: Client, **rules: Any) -> None:
 
     This overrides the numbers in the code. Runs that have started continue.
     """
-    _change(client, SetLimit(name, **rules), EnforceLimits())
+    client.set_limit(name, **rules)
+    _report(client, name)
 
 
 @command("rota limits unset stripe", "rota limits unset stripe --key acme", options=KEY, group=group)
 def unset(name: Name, client: Client, key: str | None) -> None:
     """Remove what `rota limits set` has set. The numbers in the code apply again."""
     before = _row(client, name).get("rules")
-    _change(client, UnsetLimit(name, key))
+    client.unset_limit(name, key=key)
+    _report(client, name)
     if key is not None and _row(client, name).get("rules") == before:
         output.complain(
             f"nothing was set for key {key!r} of limit {name}: check its spelling. `rota limits resume` ends a pause"
@@ -101,10 +95,8 @@ def pause(name: Name, client: Client, span: str | None, key: str | None, reason:
 
     No run with this limit or limit key starts. Those that have started continue. `rota pause --queue NAME` pauses the limit queue:NAME.
     """
-    check_limit_name(name)
-    _change(client, PauseLimit(name, positive(span, "--for"), client.name, reason, key=key), EnforceLimits())
-    queue = name.removeprefix("queue:") if name.startswith("queue:") else None
-    client._do(outlasting_begun(client.store, Filter(queue=queue)))  # noqa: SLF001 - a plan without a method
+    client.pause_limit(name, positive(span, "--for"), key=key, reason=reason)
+    _report(client, name)
 
 
 @command("rota limits resume stripe", "rota limits resume stripe --key acme", options=KEY, group=group)
@@ -113,21 +105,18 @@ def resume(name: Name, client: Client, key: str | None) -> None:
 
     Without --key, this also resumes all of its limit keys.
     """
-    if not (before := _row(client, name)):  # an earlier release may have paused an invalid name
-        check_limit_name(name)
-    _change(client, change := PauseLimit(name, 0, "", key=key))
+    before = _row(client, name)
+    client.resume_limit(name, key=key)
+    _report(client, name)
     keys = [each["key"] for each in before.get("paused_keys", ())]
-    if key is not None and change.key not in keys:
+    if key is not None and given_key(key) not in keys:
         output.complain(f"key {key!r} of limit {name} was not paused: `rota limits list` shows the pauses")
     elif not (keys or before.get("paused") or before.get("trying")):
         output.complain(f"limit {name} was not paused: `rota limits list` shows the pauses")
 
 
-def _change(client: Client, change: LimitChange, *more: LimitChange) -> None:
-    """Carries out a change of a limit, and prints the limit."""
-    for each in (change, *more):
-        client.run(client.store.limits(each))
-    name = getattr(change, "name", "")
+def _report(client: Client, name: str) -> None:
+    """Prints a limit after its change."""
     row = _row(client, name)
     text_ = f"{name}: {row['rules'] or 'no rules'}, {_state(row)}" if row else f"{name}: no limit"
     output.report(row or {"name": name}, text_)
@@ -139,8 +128,12 @@ def _change(client: Client, change: LimitChange, *more: LimitChange) -> None:
             )
 
 
+def _rows(client: Client) -> list[Row]:
+    return [{**row} for row in client.limits()]
+
+
 def _row(client: Client, name: str) -> Row:
-    return next((row for row in client.run(client.store.limits()) if row["name"] == name), {})
+    return next((row for row in _rows(client) if row["name"] == name), {})
 
 
 def _state(row: Row) -> str:

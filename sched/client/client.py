@@ -1,6 +1,6 @@
 """`Client` and `AsyncClient`, which differ only in how they run a plan.
 
-`read_methods.py` and `write_methods.py` define each request once, as a plan.
+`read_methods.py`, `write_methods.py` and `limit_methods.py` define each request once, as a plan.
 """
 
 import asyncio
@@ -13,6 +13,7 @@ from typing import Any, Self
 from rota.sched.client import plans
 from rota.sched.client.alarm import Nap
 from rota.sched.client.base import Awaited, Blocking
+from rota.sched.client.limit_methods import LimitMethods
 from rota.sched.client.read_methods import ReadMethods
 from rota.sched.client.write_methods import WriteMethods
 from rota.sched.handlers.context import AS_CALLER
@@ -46,7 +47,7 @@ def _with_coroutines[T](cls: type[T]) -> type[T]:
     return cls
 
 
-class Requests(ReadMethods, WriteMethods):
+class Requests(ReadMethods, WriteMethods, LimitMethods):
     """The requests of both clients.
 
     Every request raises Unreachable if the store does not answer, and NotMigrated if its schema does not fit this version of

@@ -33,6 +33,8 @@ lazy from rota.sched.model.access import Sender
 lazy from rota.sched.model.job import JobRef
 lazy from rota.sched.store.protocol import Store
 
+type _Apply = Callable[[str, Pause | Resume], Transaction[PauseResult]]
+
 TOGETHER = 100
 """The most members that one transaction changes."""
 
@@ -138,40 +140,49 @@ def cancelling_families(store: Store, targets: Sequence[str], change: Cancel) ->
     return results
 
 
-def pausing(store: Store, target: str, change: Pause | Resume) -> Plan[PauseResult]:
+def pausing(store: Store, target: str, change: Pause | Resume, *, borrowed: bool = False) -> Plan[PauseResult]:
     """Pauses or resumes a job with its parts (`parts_of`), or on request with all its members.
 
-    A batch that was paused with all its members is always resumed with them.
+    A batch that was paused with all its members is always resumed with them. In a caller's transaction (`borrowed`),
+    this waits for nothing.
     """
     check_flags(members=change.members)
     ended, pauses = None, isinstance(change, Pause)
+    apply, waits = store.borrowed_change if borrowed else store.change, pauses and not borrowed
     try:
-        done: PauseResult = yield store.change(target, change)
+        done: PauseResult = yield apply(target, change)
     except NotFound as error:
         if pauses and not change.members:
             raise
         # The job has ended, for example by a cancel, but its members may still be live.
         ended, done = error, PauseResult((yield _find(store, target, change.sender)), False, False)
     everyone = change.members or done.members is not None
-    one = partial(_pause_member, store, change) if everyone else partial(_pause_part, store, done.id, change)
+    one = (
+        partial(_pause_member, store, apply, change)
+        if everyone
+        else partial(_pause_part, store, apply, done.id, change)
+    )
     states, below = {*OPEN} if pauses else {*OPEN} - {"scheduled"}, {}
     if everyone or (yield _with_members(store, [done.id])):
         each, only_parts = partial(_change_all, one), pauses and not everyone
-        below = yield from _changing_below(store, done.id, states, each, waits=pauses, only_parts=only_parts)
+        below = yield from _changing_below(store, done.id, states, each, waits=waits, only_parts=only_parts)
     changed = sum(member.changed for member in below.values())
     if ended and not (below if everyone else changed):
         raise ended
-    if pauses and (everyone or changed):
+    if waits and (everyone or changed):
         yield from outlasting_begun(store, Filter())
-    elif pauses and done.changed:
+    elif waits and done.changed:
         yield from outlasting_begun(store, Filter(job=done.id), done.at)
     return replace(done, paused=pauses, members=changed) if everyone or changed else done
 
 
-def pausing_queue(store: Store, queue: str, change: Pause) -> Plan[PauseResult]:
-    done: PauseResult = yield store.change(queue, change)
-    yield store.limits(EnforceLimits())  # for the runs that were locked
-    yield from outlasting_begun(store, Filter(queue=queue))
+def pausing_queue(store: Store, queue: str, change: Pause | Resume, connection: object | None) -> Plan[PauseResult]:
+    done: PauseResult = (
+        yield store.change(queue, change) if connection is None else (connection, store.borrowed_change(queue, change))
+    )
+    if connection is None and isinstance(change, Pause):
+        yield store.limits(EnforceLimits())  # for the runs that were locked
+        yield from outlasting_begun(store, Filter(queue=queue))
     return done
 
 
@@ -184,7 +195,7 @@ def outlasting_begun(store: Store, which: Filter, paused_at: str | None = None) 
 
 
 @transaction()
-def _pause_member(store: Store, change: Pause | Resume, job_id: str) -> Steps[PauseResult]:
+def _pause_member(store: Store, apply: _Apply, change: Pause | Resume, job_id: str) -> Steps[PauseResult]:
     """Pauses or resumes one member.
 
     An AMQP user may always undo its own pause, even without rights on the member. Pausing a waiter also pauses the
@@ -194,19 +205,19 @@ def _pause_member(store: Store, change: Pause | Resume, job_id: str) -> Steps[Pa
         found = yield from store.lock_pause(job_id, queue=False)
         if found and found[1].by == change.by:
             change = replace(change, sender=None)
-    done: PauseResult = yield from store.change(job_id, change).steps()
+    done: PauseResult = yield from apply(job_id, change).steps()
     return done
 
 
 @transaction()
-def _pause_part(store: Store, owner: str, change: Pause | Resume, job_id: str) -> Steps[PauseResult]:
+def _pause_part(store: Store, apply: _Apply, owner: str, change: Pause | Resume, job_id: str) -> Steps[PauseResult]:
     """Pauses a part in the name of the job `owner`, or ends such a pause. A resume leaves the pauses of others alone."""
     if isinstance(change, Resume):
         found = yield from store.lock_pause(job_id, queue=False)
         runs = [] if found else (yield from store.rows("run", Filter(job=job_id, limit=1)))
         if paused_for(owner) not in {found and found[1].by, *(run.get("paused_by") for run in runs)}:
             return PauseResult(job_id, paused=True, changed=False)
-    done: PauseResult = yield from store.change(job_id, type(change)(paused_for(owner), change.reason)).steps()
+    done: PauseResult = yield from apply(job_id, type(change)(paused_for(owner), change.reason)).steps()
     return done
 
 

@@ -268,7 +268,13 @@ class WriteMethods(Base):
 
     @request
     def pause(
-        self, target: str | JobRef, *, members: bool = False, by: str | None = None, reason: str | None = None
+        self,
+        target: str | JobRef,
+        *,
+        members: bool = False,
+        by: str | None = None,
+        reason: str | None = None,
+        connection: object | None = None,
     ) -> Plan[PauseResult]:
         """Pauses a job, with the members and children that exist only for it.
 
@@ -281,15 +287,22 @@ class WriteMethods(Base):
                 call continues with the rest.
             by: the name for the job's record of changes. Default: the name of this client.
             reason: the reason for the record.
+            connection: pauses in a transaction of yours, as for `submit`. The pause takes effect when you commit.
 
         Raises:
             NotFound: the job does not exist or has already ended.
         """
-        return (yield from pausing(self.store, named(target), Pause(self._by(by), reason, members=members)))
+        return (yield from self._pausing(target, Pause(self._by(by), reason, members=members), connection))
 
     @request
     def resume(
-        self, target: str | JobRef, *, members: bool = False, by: str | None = None, reason: str | None = None
+        self,
+        target: str | JobRef,
+        *,
+        members: bool = False,
+        by: str | None = None,
+        reason: str | None = None,
+        connection: object | None = None,
     ) -> Plan[PauseResult]:
         """Resumes a paused job. The misfire policy of a schedule decides which of the missed ticks run.
 
@@ -297,7 +310,11 @@ class WriteMethods(Base):
         with `needs` was paused with `members`, this resumes all its paused members. If a parent was, give `members` again. Takes the same
         arguments as `pause`, and raises the same errors.
         """
-        return (yield from pausing(self.store, named(target), Resume(self._by(by), reason, members=members)))
+        return (yield from self._pausing(target, Resume(self._by(by), reason, members=members), connection))
+
+    def _pausing(self, target: str | JobRef, change: Pause | Resume, connection: object | None) -> Plan[PauseResult]:
+        plan = pausing(self.store, named(target), change, borrowed=connection is not None)
+        return plan if connection is None else plans.relay(plan, lambda txn: (connection, txn))
 
     @request
     def trigger(self, target: str | JobRef, *, by: str | None = None, reason: str | None = None) -> Plan[Triggered]:
@@ -371,7 +388,9 @@ class WriteMethods(Base):
         return (yield from backfilling(self.store, how, per_second, progress))
 
     @request
-    def pause_queue(self, queue: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
+    def pause_queue(
+        self, queue: str, *, by: str | None = None, reason: str | None = None, connection: object | None = None
+    ) -> Plan[PauseResult]:
         """Pauses a queue, including jobs that are submitted later. No attempt starts after this call has returned.
 
         This pauses the limit `queue:NAME`, as `rota limits pause` does. Running attempts continue.
@@ -380,13 +399,16 @@ class WriteMethods(Base):
             queue: the name of the queue.
             by: the name of the user who pauses it. Default: the name of this client.
             reason: the reason, as `rota status` shows it.
+            connection: as for `set_limit`.
         """
-        return (yield from pausing_queue(self.store, queue, Pause(self._by(by), reason, queue=True)))
+        return (yield from pausing_queue(self.store, queue, Pause(self._by(by), reason, queue=True), connection))
 
     @request
-    def resume_queue(self, queue: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
+    def resume_queue(
+        self, queue: str, *, by: str | None = None, reason: str | None = None, connection: object | None = None
+    ) -> Plan[PauseResult]:
         """Resumes a paused queue. Its late jobs run as after an outage. Takes the same arguments as `pause_queue`."""
-        return (yield from plans.single(self.store.change(queue, Resume(self._by(by), reason, queue=True))))
+        return (yield from pausing_queue(self.store, queue, Resume(self._by(by), reason, queue=True), connection))
 
     @request
     def apply(self, app: AnyApp, *, prune: bool | None = None, dry_run: bool = False) -> Plan[list[Applied]]:

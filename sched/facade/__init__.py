@@ -79,6 +79,7 @@ lazy from rota.sched.store.views import CauseRow as CauseRow
 lazy from rota.sched.store.views import DayRow as DayRow
 lazy from rota.sched.store.views import JobRow as JobRow
 lazy from rota.sched.store.views import JobView as JobView
+lazy from rota.sched.store.views import LimitRow as LimitRow
 lazy from rota.sched.store.views import RunRow as RunRow
 lazy from rota.sched.timing.schedule import Schedule as Schedule
 lazy from rota.sched.timing.schedule import When as When

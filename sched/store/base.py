@@ -8,14 +8,14 @@ from rota.sched.base.errors import NotFound
 from rota.sched.model.waits import waits_for
 from rota.sched.store.transaction import Steps, Transaction, transaction
 lazy from rota.sched.model.edits import Change
-lazy from rota.sched.model.limits import LimitChange, PauseLimit, ReportOutcomes
+lazy from rota.sched.model.limits import LimitChange
 lazy from rota.sched.model.names import Clash, HandlerRow
 lazy from rota.sched.store.common.changes import carry_out
 lazy from rota.sched.store.common.find_job import describe, find_job
 lazy from rota.sched.store.common.large_args import first_whole
-lazy from rota.sched.store.common.limits import add_waits, change_limits
+lazy from rota.sched.store.common.limits import add_waits
 lazy from rota.sched.store.common.limits.declarations import announce_handlers
-lazy from rota.sched.store.common.limits.pauses import change_circuit, pause_limit
+lazy from rota.sched.store.common.limits.pauses import carry_out_limit
 lazy from rota.sched.store.common.needs.waiters import progress
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.views import Filter, JobView, Row
@@ -61,13 +61,11 @@ class BaseStore(_Checked):
 
     @transaction()
     def limits(self, change: LimitChange | None = None) -> Steps[list[Row]]:
-        if isinstance(change, ReportOutcomes) or (isinstance(change, PauseLimit) and change.key is not None):
-            yield from change_circuit(self, change)
-            return []
-        if isinstance(change, PauseLimit):
-            yield from pause_limit(self, change)
-            return []
-        return (yield from change_limits(self, change))
+        return (yield from carry_out_limit(self, change))
+
+    def borrowed_limits(self, change: LimitChange) -> Transaction[list[Row]]:
+        """Like `limits`, for use in the caller's own transaction."""
+        return self.limits(change)
 
     @transaction()
     def handlers(self, names: Sequence[str] | None = None) -> Steps[dict[str, HandlerRow]]:

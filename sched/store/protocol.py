@@ -107,10 +107,13 @@ class Requests(Protocol):
         """Makes retrying runs due now, and returns their ticks."""
 
     def borrowed_change[T](self, target: str, change: Change[T]) -> Transaction[T]:
-        """The same as `change`, for an update or a cancel in the caller's transaction (`run_on`)."""
+        """The same as `change`, for use in the caller's transaction (`run_on`)."""
 
     def limits(self, change: LimitChange | None = None) -> Transaction[list[Row]]:
         """Changes a limit, or raises NotFound. Without a change, returns all limits, with their rules and what waits for them."""
+
+    def borrowed_limits(self, change: LimitChange) -> Transaction[list[Row]]:
+        """The same as `limits`, for use in the caller's transaction."""
 
     def access(self, allow: Sequence[Right] = (), revoke: Sequence[Right] = ()) -> Transaction[list[Right]]:
         """Adds rights, or removes all rights that `revoke` covers, and returns them. Without arguments, returns all rights."""

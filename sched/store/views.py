@@ -166,6 +166,27 @@ class CauseRow(TypedDict):
     last_at: str
 
 
+class LimitRow(TypedDict):
+    """A limit, with the fields of `rota limits list --json`."""
+
+    name: str
+    handlers: list[str]
+    rules: str
+    """Its numbers, as a text for people."""
+    active: int
+    held: int
+    since: str | None
+    """The time since which its oldest held run has been due."""
+    paused: bool
+    paused_until: str | None
+    paused_by: str | None
+    paused_reason: str | None
+    trying: bool
+    """Whether its breaker tests if the service is back."""
+    paused_keys: list[dict[str, Any]]
+    """The limit keys that are paused or tested, each with `key`, `held` and the fields of a pause."""
+
+
 class DayRow(TypedDict):
     """A day (UTC) of history, with the fields of `rota export --list --json`. `rows` and `bytes` are estimates."""
 

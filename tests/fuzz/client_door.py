@@ -25,12 +25,21 @@ OPTIONS = {
     "trigger": "by reason",
     "pause_queue": "by reason",
     "resume_queue": "by reason",
+    "set_limit": "running rate key weight",
+    "unset_limit": "key",
+    "pause_limit": "duration key by reason",
+    "resume_limit": "key",
     "redrive": "queue handler tenant error since until everything limit max_redrives dry_run args per_second",
     "discard": "queue handler tenant error since until everything limit max_redrives dry_run reason",
 }
 FIRST: dict[str, Any] = {"submit": [GOOD], "redrive": [], "discard": []}
 """Positional arguments of the methods. All others get the id of a missing job."""
-OTHERS = {"update": {"run_now": True}, "redrive": {"tenant": "nobody"}, "discard": {"tenant": "nobody"}}
+OTHERS = {
+    "update": {"run_now": True},
+    "set_limit": {"running": 1},
+    "redrive": {"tenant": "nobody"},
+    "discard": {"tenant": "nobody"},
+}
 """Options without which a method rejects every call."""
 SCHEDULE = "start end exclude jitter misfire overlap dst_gap catchup_limit catchup_window grace max_runs nonsense"
 

@@ -202,6 +202,11 @@ class UnsetLimit:
     name: str
     key: str | None = None
 
+    def __post_init__(self) -> None:
+        check_text(self.name, "limit name", 1_000)
+        if self.key is not None:
+            check_text(self.key, "key", MOST)
+
     def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:  # noqa: ARG002
         if self.key is None:
             return replace(old, own={})
@@ -223,7 +228,8 @@ LimitChange = SetLimit | UnsetLimit | PauseLimit | ReportOutcomes | EnforceLimit
 
 def changed(known: Mapping[str, StoredLimit], change: SetLimit | UnsetLimit | PauseLimit, now: datetime) -> StoredLimit:
     """Returns a limit after a change. Raises NotFound for an unknown limit, unless the change can create it."""
-    old = known.get(change.name)
+    if (old := known.get(change.name)) is None:  # an earlier release may have stored an invalid name
+        check_limit_name(change.name)
     if old is None and (change.name.partition(":")[1] == "" or isinstance(change, UnsetLimit)):
         names = sorted(name for name in known if not name.startswith("key:"))  # these rows are pauses of single keys
         listed = f"known: {similar(change.name, names)}" if names else "there are no limits yet"

@@ -76,6 +76,7 @@ class PauseLimit:
     """Pause or resume only this key."""
 
     def __post_init__(self) -> None:
+        check_text(self.name, "limit name", 1_000)
         if self.key is not None:
             check_text(self.key, "key", 1_000_000)
             object.__setattr__(self, "key", given_key(self.key))

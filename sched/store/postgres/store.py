@@ -33,7 +33,8 @@ from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.transaction import Query, Steps, Transaction, Work, apart, run_awaited, run_now
 lazy import sqlalchemy as sa
 lazy from rota.sched.model.attempts import End, Standing
-lazy from rota.sched.model.edits import Change, Update
+lazy from rota.sched.model.edits import Change, Resume, Update
+lazy from rota.sched.model.limits import LimitChange
 lazy from rota.sched.store.lane_store import LaneStore
 lazy from rota.sched.store.postgres.connections import engines, user_writes
 lazy from rota.sched.store.postgres.connections.borrowed import run_on, run_on_async
@@ -70,7 +71,7 @@ lazy from rota.sched.store.postgres.reading import doctor, latest_rows, lists
 lazy from rota.sched.store.postgres.search_path import keep_search_path, search_path_checks
 lazy from rota.sched.store.postgres.upkeep import events, housekeeping, members, overdue, recipients, sweep
 lazy from rota.sched.store.user_writes import Patience, Write
-lazy from rota.sched.store.views import Check
+lazy from rota.sched.store.views import Check, Row
 lazy from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
 
 _CONTENDED = (errors.LockNotAvailable, errors.DeadlockDetected, errors.SerializationFailure)
@@ -155,13 +156,23 @@ class PostgresStore(Base):
         txn = self.change(target, change)
 
         def own_steps() -> Steps[T]:
-            if not isinstance(change, Update):
-                return (yield from txn.steps())
-            if isinstance(queue := change.parts.get("queue"), str):
+            if isinstance(change, Update) and isinstance(queue := change.parts.get("queue"), str):
                 yield from submit.add_queues_apart(self, [check_name(queue, "queue")])
-            edited: Any = yield from txn.steps()
-            yield from wake_at_commit(edited.job_id)
-            return cast("T", edited)
+            done: Any = yield from txn.steps()
+            if isinstance(change, Update):
+                yield from wake_at_commit(done.job_id)
+            elif isinstance(change, Resume):
+                yield from wake_at_commit(None if change.queue else done.id)
+            return cast("T", done)
+
+        return txn.with_steps(own_steps)
+
+    def borrowed_limits(self, change: LimitChange) -> Transaction[list[Row]]:
+        txn = self.limits(change)
+
+        def own_steps() -> Steps[list[Row]]:
+            yield from wake_at_commit(None)  # for the runs that the change makes ready
+            return (yield from txn.steps())
 
         return txn.with_steps(own_steps)
 

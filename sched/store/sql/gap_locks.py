@@ -13,14 +13,18 @@ from typing import Any, cast
 import sqlalchemy as sa
 from rota.sched.base.ids import RunKey
 from rota.sched.model.edits import Cancel, Cancelled
+from rota.sched.store.pauses import split_state
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import insert_missing, locking
 from rota.sched.store.sql.changes import cancel_job, cancel_runs
 from rota.sched.store.sql.handlers import add_queues_apart
+from rota.sched.store.sql.limits import lock_limits
+from rota.sched.store.sql.pauses import write_pauses
 from rota.sched.store.sql.start_signals import unbegun
 from rota.sched.store.transaction import Query, Steps
 lazy from rota.sched.model.access import Sender
 lazy from rota.sched.model.job import NewJob
+lazy from rota.sched.model.limits import StoredLimit
 lazy from rota.sched.store.common.changes import StoredJob
 lazy from rota.sched.store.common.changes.statements import Target
 lazy from rota.sched.store.sql.base import Base
@@ -51,6 +55,21 @@ class _Latest:
         yield from add_queues_apart(self.wrapped, {columns["queue"]})
         yield from self.wrapped.redefine(job_id, columns)
 
+    # A change of limits holds `lock_turns`, for which schedulers wait in any case. So it may lock gaps.
+
+    @staticmethod
+    def known_limits() -> Steps[dict[str, StoredLimit]]:
+        return lock_limits(None)
+
+    named_limits = staticmethod(lock_limits)
+
+    def write_limits(self, limits: Mapping[str, StoredLimit]) -> Steps[None]:
+        """Always writes the pauses, because the snapshot does not show whether they change."""
+        yield from self.wrapped.write_limits(limits)
+        yield from write_pauses(
+            self.wrapped, "limit", {name: split_state(new.state)[1] for name, new in limits.items()}
+        )
+
     def note_replaced(self, job_id: str, replacement: str) -> Steps[None]:
         yield from insert_missing(t.replaced_job, [{"job_id": job_id}])
         yield from self.wrapped.note_replaced(job_id, replacement)
@@ -79,6 +98,14 @@ class _Latest:
         """Finds none, because only `cancel` locks no gap."""
         yield from ()
         return set()
+
+    def lock_pending(self, job_id: str) -> Steps[list[str]]:
+        """Also changes the live runs and changes them back, because a snapshot shows the latest state of its own writes."""
+        for tick in (yield from _live_ticks(job_id)):
+            for step in (1, -1):
+                run = sa.update(t.run).filter_by(job_id=job_id, scheduled_for=tick)
+                yield Query(run.values(attempt=t.run.c.attempt + step))
+        return (yield from self.wrapped.lock_pending(job_id))
 
     def lock_unbegun(self, job_id: str) -> Steps[Any]:
         keys = [RunKey(job_id, tick) for tick in (yield from _live_ticks(job_id))]

@@ -61,6 +61,13 @@ def named_limits(names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
     return _by_name((yield from in_portions(_NAMED, names)))
 
 
+def lock_limits(names: Collection[str] | None) -> Steps[dict[str, StoredLimit]]:
+    """Reads these limits, or all. With the lock, it also sees past the snapshot of a caller's transaction."""
+    if names is None:
+        return _by_name((yield Query(_LIMITS.with_for_update())))
+    return _by_name((yield from in_portions(_NAMED.with_for_update(), names)))
+
+
 def _by_name(rows: Sequence[Any]) -> dict[str, StoredLimit]:
     found = {}
     for name, definition, paused, *pause in rows:

@@ -44,6 +44,8 @@ from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, create_async_en
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.attempts import End, Standing
 lazy from rota.sched.model.edits import Change
+lazy from rota.sched.model.limits import LimitChange
+lazy from rota.sched.store.common.limits.pauses import carry_out_limit
 lazy from rota.sched.store.sql import (
     access,
     admission,
@@ -78,6 +80,7 @@ lazy from rota.sched.store.sql import (
     sweep,
 )
 lazy from rota.sched.store.transaction import Transaction
+lazy from rota.sched.store.views import Row
 
 
 class SqlStore(Base):
@@ -209,6 +212,10 @@ class SqlStore(Base):
         if self.dialect not in MYSQL:
             return txn
         return txn.with_steps(lambda: carry_out(gap_locks.latest(self), target, change))
+
+    def borrowed_limits(self, change: LimitChange) -> Transaction[list[Row]]:
+        txn = self.limits(change)
+        return txn.with_steps(lambda: carry_out_limit(gap_locks.latest(self), change)) if self.dialect in MYSQL else txn
 
     @staticmethod
     def between_runs(connection: sa.Connection) -> list[Write]:

@@ -28,6 +28,7 @@ RELEASED = [
     "JobRow",
     "JobView",
     "Limit",
+    "LimitRow",
     "LogHandler",
     "NoRetry",
     "NotFound",

@@ -82,6 +82,8 @@ MEANINGFUL = {
 MEANINGFUL |= {
     text: f"{MEANINGFUL.get(text, '')} signal.value" for text in ODD.keys() - {"b''", "object"}
 }  # any JSON is a value
+for blank in ("''", "' '"):  # a limit key is any text, and the empty one stands for the runs without one
+    MEANINGFUL[blank] += " set_limit.key unset_limit.key pause_limit.key resume_limit.key"
 POLICIES = [each.name for each in fields(Schedule)]
 CALL, NINE = fail.call(), datetime(2030, 1, 1, 9, tzinfo=UTC)
 
@@ -116,6 +118,11 @@ REQUESTS = {
     "update": ({"target": "hourly", "run_now": True}, [*POLICIES, *OWN, "queue"]),
     "pause_queue": ({"queue": "shop"}, ()),
     "resume_queue": ({"queue": "shop"}, ()),
+    "limits": ({}, ()),
+    "set_limit": ({"name": "queue:shop", "running": 1}, ()),
+    "unset_limit": ({"name": "queue:shop"}, ()),
+    "pause_limit": ({"name": "queue:shop"}, ()),
+    "resume_limit": ({"name": "queue:shop"}, ()),
     "wait": ({"target": "hourly", "timeout": 0}, ()),
     "apply": ({"app": app}, ()),
     "next_ticks": ({"target": "hourly", "count": 3}, ()),

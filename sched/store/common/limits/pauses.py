@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.edits import Paused, PauseResult
-from rota.sched.model.limits import PauseLimit, ReportOutcomes, StoredLimit, changed, without_keys
+from rota.sched.model.limits import LimitChange, PauseLimit, ReportOutcomes, StoredLimit, changed, without_keys
 from rota.sched.model.limits.circuit import KEY_ROW, circuit_of, key_row
 from rota.sched.model.limits.gates import SWEPT
 from rota.sched.model.limits.groups import gates_in
@@ -17,9 +17,21 @@ from rota.sched.store.common.limits import change_limits
 from rota.sched.store.common.limits.renew_gates import store_limits
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.views import Row
 
 PRUNE_EVERY, PRUNE_MOST = timedelta(minutes=1), 200
 """How often a limit's keys are checked for rows that are too old to matter, and how many one transaction deletes."""
+
+
+def carry_out_limit(store: Store, change: LimitChange | None) -> Steps[list[Row]]:
+    """Applies any change to a limit. Without one, returns all limits."""
+    if isinstance(change, ReportOutcomes) or (isinstance(change, PauseLimit) and change.key is not None):
+        yield from change_circuit(store, change)
+    elif isinstance(change, PauseLimit):
+        yield from pause_limit(store, change)
+    else:
+        return (yield from change_limits(store, change))
+    return []
 
 
 def change_circuit(store: Store, change: PauseLimit | ReportOutcomes) -> Steps[None]:

@@ -162,7 +162,7 @@ where j.id = %(id)s and (%(at_once)s or {sleeps_past("j.next_run_at")} or (not j
 # When a caller's transaction commits, claims may be past the due time of the job, or of the runs that the change has
 # added. So the notification carries the time from which the schedulers have to read again.
 WAKE_AT_COMMIT = f"""
-select rota.notify_at_commit({late("least(next_run_at, now())", "true")}) from rota.job where id = %(id)s
+select rota.notify_at_commit({late("least((select next_run_at from rota.job where id = %(id)s::uuid), now())", "true")})
 """
 
 LOCK_QUEUE_PAUSE = "select clock_timestamp(), paused from rota.queue where name = %(id)s for update"
@@ -245,7 +245,7 @@ def wake(job_id: str, *, at_once: bool) -> Steps[None]:
     yield Query(WAKE, {"id": job_id, "at_once": at_once})
 
 
-def wake_at_commit(job_id: str) -> Steps[None]:
+def wake_at_commit(job_id: str | None) -> Steps[None]:
     yield Query(WAKE_AT_COMMIT, {"id": job_id})
 
 

@@ -1,0 +1,104 @@
+"""The methods of both clients that list and change limits."""
+
+from rota.sched.client.base import Base, request
+from rota.sched.client.plans import Plan
+lazy from rota.sched.client.members import outlasting_begun
+lazy from rota.sched.model.edits import Pause
+lazy from rota.sched.model.limits import EnforceLimits, PauseLimit, SetLimit, UnsetLimit, check_limit_name
+lazy from rota.sched.model.policy import Duration, positive
+lazy from rota.sched.store.protocol import Store
+lazy from rota.sched.store.views import Filter, LimitRow
+
+
+def _changing(store: Store, change: SetLimit | UnsetLimit | PauseLimit, connection: object | None) -> Plan[None]:
+    """Changes a limit. After a caller's commit, the schedulers enforce it (`common/limits/renew_gates.py`)."""
+    if connection is not None:
+        yield connection, store.borrowed_limits(change)
+        return
+    yield store.limits(change)
+    if isinstance(change, SetLimit) or (isinstance(change, PauseLimit) and change.seconds != 0):
+        yield store.limits(EnforceLimits())
+
+
+class LimitMethods(Base):
+    """The requests of `rota limits`."""
+
+    @request
+    def limits(self) -> Plan[list[LimitRow]]:
+        """Returns all limits by name, with their rules, their pauses and the numbers of their active and held runs."""
+        rows: list[LimitRow] = yield self.store.limits()
+        return rows
+
+    @request
+    def set_limit(  # noqa: PLR0913 - the fields of the request
+        self,
+        name: str,
+        *,
+        running: int | None = None,
+        rate: float | str | None = None,
+        key: str | None = None,
+        weight: int | None = None,
+        connection: object | None = None,
+    ) -> Plan[None]:
+        """Sets rules of a limit, which also apply to waiting runs. They override the code's. Other rules stay as they are.
+
+            client.set_limit("tenant:acme", rate="10/s")
+
+        Args:
+            name: the name of a limit in the code, `queue:QUEUE` or `tenant:TENANT`.
+            running: the most runs at a time.
+            rate: the most starts, such as "10/s".
+            key: set the rules only for this limit key. "" stands for the runs without one.
+            weight: the runs that this limit key starts in each of its turns.
+            connection: changes the limit in a transaction of yours, as for `submit`. Schedulers wait until that transaction ends,
+                so make this call its last statement.
+
+        Raises:
+            UsageError: an argument is invalid, or you give `key` for a limit without keys.
+            NotFound: no worker has announced a limit with this name.
+        """
+        return (yield from _changing(self.store, SetLimit(name, key, running, rate, weight), connection))
+
+    @request
+    def unset_limit(self, name: str, *, key: str | None = None, connection: object | None = None) -> Plan[None]:
+        """Removes the rules that were set for a limit or for one limit key, so that the code's apply again. A pause stays.
+
+        Takes its arguments as `set_limit` does, and raises NotFound if there is no such limit.
+        """
+        return (yield from _changing(self.store, UnsetLimit(name, key), connection))
+
+    @request
+    def pause_limit(  # noqa: PLR0913 - the fields of the request
+        self,
+        name: str,
+        duration: Duration | None = None,
+        *,
+        key: str | None = None,
+        by: str | None = None,
+        reason: str | None = None,
+        connection: object | None = None,
+    ) -> Plan[None]:
+        """Pauses a limit or one limit key, so that none of its runs starts. Running attempts continue.
+
+            client.pause_limit("tenant:acme", reason="unpaid")
+
+        Args:
+            name, key, connection: as for `set_limit`, which also raises the same errors.
+            duration: the length of the pause, such as "10m". Default: until you resume the limit.
+            by: the name of the user who pauses it. Default: the name of this client.
+            reason: the reason, as `limits` shows it.
+        """
+        who = Pause(self._by(by), reason)
+        change = PauseLimit(check_limit_name(name), positive(duration, "duration"), who.by, who.reason, key=key)
+        yield from _changing(self.store, change, connection)
+        if connection is None:
+            queue = name.removeprefix("queue:") if name.startswith("queue:") else None
+            yield from outlasting_begun(self.store, Filter(queue=queue))
+
+    @request
+    def resume_limit(self, name: str, *, key: str | None = None, connection: object | None = None) -> Plan[None]:
+        """Ends the pause of a limit or of one limit key, and closes its breaker. Without `key`, this resumes all limit keys, too.
+
+        Takes its arguments as `set_limit` does, and raises the same errors.
+        """
+        return (yield from _changing(self.store, PauseLimit(name, 0, "", key=key), connection))
