@@ -96,7 +96,7 @@ DEGRADED = {
     ),
     "stalled": (
         f"jobs have been due for more than {rough_text(STALLED_SECONDS)} and no scheduler claims them",
-        "see the logs of the schedulers, and look for an open transaction that has changed such a job",
+        "see the logs of the schedulers, and look for an open transaction that has changed such a job or a limit",
     ),
     "numbers_back": (
         "the store repeats dispatch numbers, as after a restore from a backup",
