@@ -19,7 +19,7 @@ from typing import Any
 
 from rota.sched.base.arguments import check_count, check_flags, quoted
 from rota.sched.base.errors import NotFound, UsageError
-from rota.sched.base.ids import NAME, id_range
+from rota.sched.base.ids import NAME, id_range, split_run
 from rota.sched.client.plans import Plan, named
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, Selection, checked
 from rota.sched.model.hosted_tasks import name_of
@@ -28,7 +28,7 @@ from rota.sched.model.names import own_name, split_handler
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.common.large_args import is_brief, whole
 from rota.sched.store.transaction import transaction
-from rota.sched.store.views import LISTED_JOB_STATES, CauseRow, DayRow, Filter, JobRow, Page, RowKind, RunRow
+from rota.sched.store.views import LISTED_JOB_STATES, CauseRow, DayRow, EndedScheduleRow, Filter, JobRow, Page, RowKind, RunRow, Timeline
 lazy from rota.sched.store.protocol import Store
 
 PAGE = 1000
@@ -204,6 +204,30 @@ def _date(day: object) -> date:
 def of_causes(which: Mapping[str, Any], limit: int | None) -> Listing[CauseRow]:
     """Lists the causes of the latest deaths. Raises UsageError for an invalid argument."""
     return Listing("cause", _filter(checked(which), None, limit, recent=True))
+
+
+def of_ended_schedules(which: Mapping[str, Any], limit: int | None) -> Listing[EndedScheduleRow]:
+    """Lists the schedules that have ended. Raises UsageError for an invalid argument."""
+    return Listing("ended_schedule", _filter(checked(which), None, limit, recent=False))
+
+
+def timeline(store: Store, which: Mapping[str, Any], limit: int, after: str | None) -> Plan[Timeline]:
+    """Carries out `Client.timeline`. The cursor is the id of the last run of a page, whose place in the order never changes."""
+    check_count(limit, "limit")
+    if which["tenant"] is None:
+        raise UsageError("a timeline has the runs of one tenant: give a tenant, or list the runs of all with `runs`")
+    chosen = Filter(**checked(which), limit=limit + 1, after=None if after is None else _checked_cursor(after))
+    chosen = yield from by_task_name(store, chosen, unannounced=True)
+    runs = (yield store.find("timeline", chosen)).rows
+    return Timeline(runs[:limit], "{job_id}@{scheduled_for}".format_map(runs[limit - 1]) if runs[limit:] else None)
+
+
+def _checked_cursor(after: str) -> str:
+    with suppress(UsageError):
+        job, tick = split_run(after)
+        if tick and (job_id := full_id(job)):
+            return f"{job_id}@{tick}"
+    raise UsageError(f"after is {quoted(after)}: give the `after` of the previous page, or leave it out for the first")
 
 
 def history_days(store: Store) -> Plan[list[DayRow]]:

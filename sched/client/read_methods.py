@@ -25,7 +25,7 @@ lazy from rota.sched.model.policy import Duration
 lazy from rota.sched.model.states import Outcome, State
 lazy from rota.sched.model.trends import HandlerFigures
 lazy from rota.sched.store.status import StatusView
-lazy from rota.sched.store.views import CauseRow, DayRow, JobRow, JobState, JobView, RunRow
+lazy from rota.sched.store.views import CauseRow, DayRow, EndedScheduleRow, JobRow, JobState, JobView, RunRow, Timeline
 
 
 class ReadMethods(Base):
@@ -109,6 +109,62 @@ class ReadMethods(Base):
     ) -> Listing[JobRow]:
         """Lists only the schedules among `jobs`, as `rota jobs --schedules` does. It takes the same arguments."""
         return lists.of_jobs("schedule", which, state, limit, recent=recent)
+
+    @listing
+    def ended_schedules(
+        self,
+        *,
+        job: str | JobRef | None = None,
+        queue: str | None = None,
+        handler: str | None = None,
+        tenant: str | None = None,
+        limit: int | None = None,
+    ) -> Listing[EndedScheduleRow]:
+        """Lists the schedules that were cancelled or have had their last tick, the latest end first, as `rota jobs --ended` does.
+
+        Rota keeps an ended schedule as long as it keeps one of its runs.
+
+        Args:
+            job, queue, handler, tenant: as for `jobs`.
+            limit: list at most this many schedules.
+
+        Raises:
+            NotFound: `job` does not exist. The iterator raises this.
+        """
+        return lists.of_ended_schedules({"job": job, "queue": queue, "handler": handler, "tenant": tenant}, limit)
+
+    @request
+    def timeline(  # noqa: PLR0913 - the fields of the request
+        self,
+        *,
+        tenant: str | None = None,
+        job: str | JobRef | None = None,
+        queue: str | None = None,
+        handler: str | None = None,
+        limit: int = 50,
+        after: str | None = None,
+    ) -> Plan[Timeline]:
+        """Returns a page of a tenant's live, dead and ended runs, as `rota runs --all` does.
+
+            page = client.timeline(tenant="acme", limit=20)
+            for run in page.runs:
+                print(run["scheduled_for"], run["schedule_name"], run["state"])
+
+        The latest `scheduled_for` comes first. So a run keeps its place when its state changes, and no page repeats it.
+        The cost of a page does not depend on other tenants. Large arguments may be left out: `get` returns them.
+
+        Args:
+            tenant: the tenant. Only the client of a tenant can leave it out.
+            job, queue, handler: as for `jobs`.
+            limit: the most runs in the page.
+            after: the `after` of the previous page. It is a text that never expires, so a later request can bring it.
+
+        Raises:
+            UsageError: the tenant is missing, or an argument is invalid.
+            NotFound: `job` does not exist.
+        """
+        which = {"tenant": tenant, "job": job, "queue": queue, "handler": handler}
+        return (yield from lists.timeline(self.store, which, limit, after))
 
     @listing
     def runs(

@@ -18,6 +18,7 @@ _OF_JOBS = (
         "run_checkpoint",
         "run_start",
         "pause",
+        "ended_schedule",
     ),
     *("former_name", "former_key", "applied_schedule", "replaced_job", "key_runner", "latest_start", "regating"),
     *("mailbox_lease", "mailbox_binding", "mailbox_letter"),

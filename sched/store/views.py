@@ -13,7 +13,7 @@ lazy from rota.sched.model.states import Outcome, State
 
 Row = dict[str, Any]
 
-RowKind = Literal["job", "schedule", "run", "dead", "cause", "history", "day"]
+RowKind = Literal["job", "schedule", "run", "dead", "cause", "history", "day", "timeline", "ended_schedule"]
 """The kinds of rows that `Store.find` lists.
 
 job: jobs that have not ended, by due time.
@@ -24,6 +24,10 @@ cause: the causes of the latest deaths, by queue and handler (`causes`).
 history: ended runs, the latest end first.
 day: days of history up to today, the oldest first. Each has estimates of its `rows` and `bytes`, and `goes_at`, the time when
 it is dropped, which is None for a table that someone has detached.
+timeline: the live, dead and ended runs of one tenant, by `scheduled_for` and `job_id`, descending. Each run has one row, with
+its latest state. The filter has a `tenant` and a `limit`, and may have a `job`, `queue` and `handler`. With `after`, which is
+JOB@TICK, the list begins behind that run.
+ended_schedule: schedules that have ended, the latest end first. The filter has no `args`, `order_key` or `state`.
 """
 
 
@@ -48,6 +52,8 @@ COLUMNS: dict[RowKind, str] = {
     "dead": f"{_PAST} died_at",
     "cause": "queue handler cause reason runs first_at last_at",
     "history": f"{_PAST} outcome ended_at result late_result",
+    "timeline": "job_id scheduled_for state schedule_name handler queue tenant args attempt begun_at ended_at reason result",
+    "ended_schedule": "job_id name handler queue tenant schedule ended_at",
 }
 """The keys of the rows of each kind, in order. `overdue` has the fields of an `Expected`, or is None.
 
@@ -151,6 +157,49 @@ class RunRow(TypedDict):
     ended_at: NotRequired[str]
     result: NotRequired[Any]
     late_result: NotRequired[Literal["lost"] | None]
+
+
+class TimelineRow(TypedDict):
+    """A live, dead or ended run, with the fields of `rota runs --all --json`. Times are RFC 3339 text in UTC."""
+
+    job_id: str
+    scheduled_for: str
+    state: State | Outcome
+    schedule_name: str | None
+    """The name of its schedule, even if that has ended. None for a job that runs once, and for a schedule without a name."""
+    handler: str
+    queue: str
+    tenant: str
+    args: dict[str, Any]
+    attempt: int
+    begun_at: str | None
+    ended_at: str | None
+    """The time of its end or death. None while the run is live."""
+    reason: str | None
+    result: Any
+
+
+@dataclass(frozen=True, slots=True)
+class Timeline:
+    """A page of a tenant's runs, which `Client.timeline` returns."""
+
+    runs: list[TimelineRow]
+    after: str | None
+    """Pass this as `after` to get the next page. None on the last page."""
+
+
+class EndedScheduleRow(TypedDict):
+    """A schedule that has ended, with the fields of `rota jobs --ended --json`."""
+
+    job_id: str
+    name: str | None
+    handler: str
+    queue: str
+    tenant: str | None
+    schedule: dict[str, Any] | None
+    """Its last definition. None if it has ended before the upgrade to Rota 0.8."""
+    ended_at: str
+    """When it was cancelled, or when a scheduler claimed its last tick."""
 
 
 class CauseRow(TypedDict):

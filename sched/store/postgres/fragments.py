@@ -71,6 +71,10 @@ REMEMBER = f"""insert into rota.former_name (name, job_id, until)
   on conflict (name) do update set job_id = excluded.job_id, until = excluded.until"""
 """Stores the names of the jobs in the CTE `gone`, which were just deleted, so that people can still find them by name."""
 
+KEEP_ENDED = """insert into rota.ended_schedule (job_id, name, tenant, queue, handler, schedule, ended_at)
+  select id, name, tenant, queue, handler, schedule, clock_timestamp() from gone where schedule is not null on conflict do nothing"""
+"""Stores the schedules among the jobs in the CTE `gone`, so that lists can still show them."""
+
 LIVE_MEMBER = """me as materialized (
   select id from rota.member where id = %(member)s and state = 'live' for key share
 )"""

@@ -71,6 +71,8 @@ create index job_due on rota.job (part, queue, next_run_at) where schedule is nu
 create index job_schedule on rota.job (queue, next_run_at) where schedule is not null and not paused and waits_for is null;
 -- `not paused` also keeps the planner from reading this index to find one waiting job by its id.
 create index job_waiting on rota.job (waits_for, queue) where waits_for is not null and not paused;
+-- The indexes of tenants serve lists and erasure. Rows without a tenant have no entries.
+create index job_tenant on rota.job (tenant, id) where tenant is not null;
 create index job_paused on rota.job (queue) where paused;
 create index job_expect on rota.job (id) where policy ? 'expect';
 create index job_zone_data on rota.job (coalesce(zone_data, '')) where schedule ? 'cron' and schedule ? 'tz';
@@ -153,6 +155,7 @@ create index run_earlier on rota.run (queue, scheduled_for)
 create index run_waiting on rota.run (waits_for, ready_at) where waits_for <> 'limit';
 create index run_held on rota.run (limits, due_at) where waits_for = 'limit';
 create index run_held_until on rota.run (expires_at) where waits_for in ('limit', 'pause') and expires_at is not null;
+create index run_tenant on rota.run (tenant, scheduled_for, job_id) where tenant is not null;
 
 -- One partition for each day. A row never changes.
 -- create_history_days.py creates the days, and upkeep/drop_old_history.py drops them.
@@ -184,6 +187,7 @@ create table rota.history (
 ) partition by range (ended_at);
 alter table rota.history replica identity full;  -- logical replication needs this for a table without a primary key
 create index history_latest on rota.history (job_id, ended_at);
+create index history_tenant on rota.history (tenant, scheduled_for, job_id, ended_at) where tenant is not null;
 create index history_ended on rota.history using brin (ended_at) with (pages_per_range = 32, autosummarize = on);
 
 -- A row has all that a redrive needs to make a live run again, except its checkpoint.
@@ -221,6 +225,19 @@ create table rota.dead (
   primary key (job_id, scheduled_for)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 create index dead_queue on rota.dead (queue, died_at);
+create index dead_tenant on rota.dead (tenant, scheduled_for, job_id) where tenant is not null;
+
+create table rota.ended_schedule (          -- schedules that have left `job`, for as long as the store has one of their runs
+  job_id uuid primary key,
+  name text,
+  tenant text,
+  queue text not null,
+  handler text not null,
+  schedule jsonb,                           -- null if it has ended before Rota 0.8
+  ended_at timestamptz not null
+);
+create index ended_schedule_ended on rota.ended_schedule (ended_at);
+create index ended_schedule_tenant on rota.ended_schedule (tenant, ended_at) where tenant is not null;
 
 create table rota.run_checkpoint (          -- the latest checkpoint that a block has committed for a tick; it outlasts a death
   job_id uuid not null,
@@ -647,7 +664,7 @@ create index signal_unread on rota.signal (job_id) where follows and taken_by is
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0908');
+insert into rota.migration values ('0910');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (amqp_user, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

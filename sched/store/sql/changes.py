@@ -72,8 +72,18 @@ def end_idle(store: Base, targets: Sequence[Target], why: str) -> Steps[None]:
     yield from store.write(run.cancelled(why, now, running=False) for run in runs.values())
 
 
+def _keep_ended(ids: Sequence[str], now: str) -> Steps[None]:
+    """Stores the schedules among these jobs, so that lists can still show them."""
+    j, names = t.job.c, ("job_id", "name", "tenant", "queue", "handler", "schedule")
+    known = sa.exists().where(t.ended_schedule.c.job_id == j.id)
+    found = yield Query(sa.select(j.id, *(j[name] for name in names[1:])).where(j.id.in_(ids), j.is_schedule, ~known))
+    if rows := [dict(zip(names, row, strict=True), ended_at=now) for row in found]:
+        yield Query(sa.insert(t.ended_schedule), rows)
+
+
 def end_jobs(ids: Sequence[str], now: str) -> Steps[None]:
     """Deletes jobs. Keeps their names, so that people can still find them."""
+    yield from _keep_ended(ids, now)
     j, until = t.job.c, shifted(now, FORMER_SECONDS)
     named = yield Query(sa.select(j.name, j.id).where(j.id.in_(ids), j.name.is_not(None)))
     yield Query(Delete(t.job).where(j.id.in_(ids)))

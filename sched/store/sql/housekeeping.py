@@ -87,6 +87,7 @@ def _forget(store: Base, before: str) -> Steps[int]:
         yield from store.forget(gone)
     yield from _forget_keys(now)
     yield from _forget_checkpoints()
+    yield from _forget_schedules()
     yield from forget_ended()
     yield Query(sa.delete(t.latest_start).where(t.latest_start.c.matters < datetime.fromisoformat(now).timestamp()))
     # A replacement finds the clean-ups that it waits for through these rows.
@@ -151,6 +152,14 @@ def _forget_keys(now: str) -> Steps[None]:
             yield Query(sa.update(t.key).where(k.id.in_(kept)).values(until=now))
         if gone := [key for key, *its in some if tuple(its) not in there]:
             yield Query(Delete(t.key).where(t.key.c.id.in_(gone)))
+
+
+def _forget_schedules() -> Steps[None]:
+    """Deletes the ended schedules that have no run left."""
+    job = t.ended_schedule.c.job_id
+    gone = yield Query(sa.select(job).where(~sa.exists().where(t.run.c.job_id == job)))
+    for ids in portions(job_id for (job_id,) in gone):
+        yield Query(Delete(t.ended_schedule).where(job.in_(ids)))
 
 
 def _forget_checkpoints() -> Steps[None]:

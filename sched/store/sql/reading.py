@@ -32,7 +32,7 @@ from rota.sched.store.sql.large_args import brief
 from rota.sched.store.sql.migrate import missing_migrations
 from rota.sched.store.sql.order import heads
 from rota.sched.store.sql.overdue import EXPECTING
-from rota.sched.store.sql.redrive import chosen, passing
+from rota.sched.store.sql.redrive import chosen, passes, passing, unindexed
 from rota.sched.store.sql.steps import asks
 from rota.sched.store.status import StatusView, member_state, summary
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -66,6 +66,8 @@ def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
         dead = yield from store.rows("dead", replace(which, recent=True, limit=RECENT))
         names = ("queue", "handler", "reason", "died_at")
         return Page(causes(map(itemgetter(*names), dead), exact=True)[: which.limit])
+    if kind in {"timeline", "ended_schedule"}:
+        return (yield from (_timeline if kind == "timeline" else _ended_schedules)(which))
     if which.day is not None:
         return (yield from _page(store, which.day, which.after or ""))
     if which.page is not None:
@@ -151,12 +153,12 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     if kind == "schedule":
         where.append(c.is_schedule)
     if not jobs:
-        where.append(_ended(c) if kind == "history" else c.state.in_(_STATES[kind]))
+        where.append(_ended(c) if kind == "history" else _state(c, which).in_(_STATES[kind]))
     if jobs and which.state == "waiting":
         where.append(t.job_is_waiting(c))
     elif which.state is not None:
         held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
-        where.append(c.state == which.state if held is None else held if which.state == "paused" else ~held)
+        where.append(_state(c, which) == which.state if held is None else held if which.state == "paused" else ~held)
     order = _by_due_time(c) if jobs else [at.desc(), c.scheduled_for.desc()]
     if kind == "run":
         order = [c.state == "sleeping", c.claimed_at.desc(), c.scheduled_for.desc()]
@@ -188,6 +190,33 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     return Page([_shown(kind, row, now, more, overdue=late) for row, more in zip(rows, facts, strict=True)], after)
 
 
+def _timeline(which: Filter) -> Steps[Page]:
+    r = t.run.c
+    where = yield from chosen(r, r.scheduled_for, which)
+    if which.after is not None:
+        job, _, tick = which.after.partition("@")
+        where += [r.scheduled_for <= tick, (r.scheduled_for < tick) | (r.job_id < job)]
+    name = sa.func.coalesce(
+        sa.select(t.job.c.name).where(t.job.c.id == r.job_id).scalar_subquery(),
+        sa.select(t.ended_schedule.c.name).where(t.ended_schedule.c.job_id == r.job_id).scalar_subquery(),
+    )
+    columns = brief(r[each] if each in r else name.label(each) for each in COLUMNS["timeline"].split())
+    page = sa.select(*columns).where(*where).order_by(r.scheduled_for.desc(), r.job_id.desc()).limit(which.limit)
+    found: list[Any] = yield Query(page)
+    return Page([_parsed(row._asdict()) for row in found if passes(row, which, "")])
+
+
+def _ended_schedules(which: Filter) -> Steps[Page]:
+    c = t.ended_schedule.c
+    where = yield from chosen(c, c.ended_at, which)
+    if marks := (which.after or "").split():
+        where += [c.ended_at <= marks[0], sa.tuple_(c.ended_at, c.job_id) < tuple(marks)]
+    page = sa.select(*(c[name] for name in COLUMNS["ended_schedule"].split())).where(*where)
+    found: list[Any] = yield Query(page.order_by(c.ended_at.desc(), c.job_id.desc()).limit(which.page or which.limit))
+    after = f"{found[-1].ended_at} {found[-1].job_id}" if len(found) == which.page else None
+    return Page([_parsed(row._asdict()) for row in found if passes(row, which, "")], after)
+
+
 def _pauses_of(kind: RowKind, rows: Sequence[Any]) -> Steps[list[StoredPause | None]]:
     """The pause of each listed row. The row of a job can also stand for a run (`_paused_runs`)."""
     if kind in {"job", "schedule"}:
@@ -213,13 +242,19 @@ def _overdue() -> Steps[list[tuple[Any, Expected]]]:
 
 
 def _latest(kind: RowKind, which: Filter) -> Any:
-    """All rows of a kind, the latest first. With `until`, only those before it."""
+    """All rows of a kind, the latest first. Of the filter, only `until` and `tenant` apply."""
     jobs = kind in {"job", "schedule"}
     at = _time(kind, t.job.c if jobs else t.run.c)
-    until = [] if which.until is None else [at <= rfc3339(which.until)]
+    where = [] if which.until is None else [at <= rfc3339(which.until)]
+    where += [] if which.tenant is None else [(t.job if jobs else t.run).c.tenant == which.tenant]
     if jobs:
-        return sa.select(t.job).where(*[t.job.c.is_schedule] * (kind == "schedule"), *until).order_by(t.job.c.id.desc())
-    return sa.select(t.run).where(t.run.c.state.in_(_STATES[kind]), *until).order_by(at.desc())
+        return sa.select(t.job).where(*[t.job.c.is_schedule] * (kind == "schedule"), *where).order_by(t.job.c.id.desc())
+    return sa.select(t.run).where(_state(t.run.c, which).in_(_STATES[kind]), *where).order_by(at.desc())
+
+
+def _state(c: Any, which: Filter) -> Any:
+    """The state of runs, for a condition. The index of states has all tenants, so a tenant's list must not read it."""
+    return c.state if which.tenant is None else unindexed(c.state)
 
 
 def _days(store: Base) -> Steps[list[Row]]:
@@ -425,8 +460,9 @@ def _shown(
         "outcome": stored.get("state"),
         "died_at": stored.get("ended_at"),
     }
-    values = {name: stored[name] if name in stored else more[name] for name in COLUMNS[kind].split()}
-    shown = {
-        name: _JSON[name](value) if name in _JSON and value is not None else value for name, value in values.items()
-    }
+    shown = _parsed({name: stored[name] if name in stored else more[name] for name in COLUMNS[kind].split()})
     return {**shown, "changes": shown["changes"] or []} if "changes" in shown else shown
+
+
+def _parsed(row: Row) -> Row:
+    return {name: _JSON[name](value) if name in _JSON and value is not None else value for name, value in row.items()}

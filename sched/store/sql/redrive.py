@@ -129,7 +129,8 @@ def chosen(columns: Any, at: Any, which: Selection) -> Steps[list[Any]]:
     A handler APP.NAME selects the handler NAME in the queues that the app serves.
     """
     where = [columns.queue == which.queue] if which.queue is not None else []
-    where += [columns.tenant == which.tenant] if which.tenant is not None else []
+    if which.tenant is not None:
+        where.append((columns.tenant if which.job is None else unindexed(columns.tenant)) == which.tenant)
     where += [columns.order_key == which.order_key] if which.order_key is not None else []
     if which.backfilled is not None:
         where.append(columns.backfill.is_not(None) if which.backfilled else columns.backfill.is_(None))
@@ -144,6 +145,11 @@ def chosen(columns: Any, at: Any, which: Selection) -> Steps[list[Any]]:
     app, name = split_handler(which.handler) if which.handler is not None else (None, None)
     where += [columns.handler == name] if name is not None else []
     return where if app is None else [*where, columns.queue.in_((yield from served())[app])]
+
+
+def unindexed(column: Any) -> Any:
+    """A text column as an expression that no index serves. SQLite has no statistics to choose the better of two indexes."""
+    return sa.func.coalesce(column, "")
 
 
 def passing(rows: Sequence[Any], which: Selection, *, job: bool = False, now: str = "") -> Steps[list[Any]]:
@@ -166,7 +172,7 @@ def passes(row: Any, which: Selection, args: str) -> bool:
     return (
         which.queue in {None, row.queue}
         and which.tenant in {None, row.tenant}
-        and which.order_key in {None, row.order_key}
+        and (which.order_key is None or which.order_key == row.order_key)
         and (which.handler is None or split_handler(which.handler)[1] == row.handler)
         and (which.error is None or mentions(which.error, row.reason or "", json.loads(row.errors or "[]")))
         and (which.cause is None or has_cause(str(row.reason), which.cause))

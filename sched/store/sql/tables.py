@@ -129,6 +129,11 @@ def _numbered(name: str, required: str, *more: sa.schema.SchemaItem, **options: 
     return sa.Table(f"rota_{name}", metadata, number, *others, *more, **_OPTIONS, **options)
 
 
+def _by_tenant(table: str, *columns: str) -> sa.Index:
+    """The index of a tenant's rows. MariaDB and MySQL have no partial indexes, so there it has all rows."""
+    return sa.Index(f"rota_{table}_tenant", "tenant", *columns, sqlite_where=sa.text("tenant is not null"))
+
+
 def _except(names: Iterable[str], others: str) -> str:
     return " ".join(name for name in names if name not in others.split())
 
@@ -140,6 +145,7 @@ job = _table(
     _JOB_REQUIRED,
     f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left zone_data ahead"
     " members_paused changes needs missed runs next_run_at waits_for",
+    _by_tenant("job", "id"),
     sa.Index("rota_job_due", "queue", "is_schedule", "paused", "waits_for", "next_run_at"),
     sa.UniqueConstraint("name", name="rota_job_name"),
     sa.CheckConstraint("needs is null or next_run_at is null", "rota_job_waits_for_others"),
@@ -160,6 +166,7 @@ run = _table(
     sa.Index("rota_run_state", "state", "ended_at"),
     sa.Index("rota_run_ended", "ended_at"),
     sa.Index("rota_run_held", "waits_for", "limits", "due_at"),
+    _by_tenant("run", "scheduled_for", "job_id"),
 )
 """Live, dead and ended runs."""
 key = _table(
@@ -183,6 +190,15 @@ regating = _table("regating", "name", "again", "after_job after_tick")
 
 Each `id` is a hash, which one of the functions above returns.
 """
+ended_schedule = _table(
+    "ended_schedule",
+    "job_id",
+    "queue handler ended_at",
+    "name tenant schedule",
+    sa.Index("rota_ended_schedule_ended", "ended_at"),
+    _by_tenant("ended_schedule", "ended_at"),
+)
+"""The schedules that have left `job`, for as long as the store has one of their runs."""
 expected = _table("expected", "job_id", "expect since", "overdue_at")
 """The schedules that have to succeed within some time (`expect`), and since when each is overdue, if it is."""
 need = _table(

@@ -130,6 +130,8 @@ REQUESTS = {
     "causes": ({}, RunKeywords.__annotations__),
     "last_runs": ({"jobs": []}, ()),
     "history_days": ({}, ()),
+    "timeline": ({"tenant": "acme"}, ()),
+    "ended_schedules": ({}, ()),
     "runs": ({}, RunKeywords.__annotations__),
     "dead": ({}, RunKeywords.__annotations__),
     "redrive": ({"queue": "shop"}, Which.__annotations__),

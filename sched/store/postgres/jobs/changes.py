@@ -20,6 +20,7 @@ from rota.sched.store.postgres.fragments import (
     ADD_QUEUES,
     CANCEL_NOTE,
     JOB_TO_RUN,
+    KEEP_ENDED,
     PENDING,
     REMEMBER,
     SAME_JOB,
@@ -95,7 +96,8 @@ select x.id::text from unnest(%(ids)s::uuid[]) x(id) cross join lateral (select 
 _DUE = "coalesce(next_run_at, scheduled_for)"
 CANCEL_JOBS = f"""
 with gone as (delete from rota.job where id = any(%(ids)s::uuid[]) returning *),
-remembered as ({REMEMBER})
+remembered as ({REMEMBER}),
+kept as ({KEEP_ENDED})
 {ticks_to_history("gone j", "'cancelled'", "%(reason)s", tick="scheduled_for", due=_DUE)} returning 1
 """
 

@@ -25,6 +25,7 @@ from rota.sched.store.postgres.fragments import (
     ALONE,
     ASLEEP,
     JOB_TO_RUN,
+    KEEP_ENDED,
     LIVE_MEMBER,
     REMEMBER,
     SAME_JOB,
@@ -136,8 +137,9 @@ moved as (
     %(move_missed)s::int[], %(move_zone_data)s::text[]) x(id, next, delay, runs, missed, zone_data)
   where {SAME_JOB}
 ),
-gone as (delete from rota.job where id = any(%(over_ids)s::uuid[]) returning id, name),
+gone as (delete from rota.job where id = any(%(over_ids)s::uuid[]) returning *),
 remembered as ({REMEMBER}),
+kept as ({KEEP_ENDED}),
 held as (
   update rota.job set waits_for = 'limit' where id = any(%(held_ids)s::uuid[])
 ),

@@ -70,6 +70,13 @@ def latest(kind: RowKind, which: Filter) -> str:
     return f"(select d.* from {_QUEUES} q cross join lateral {of_queue} d) dead"
 
 
+def has_few(table: str, tenant: str | None) -> Steps[bool]:
+    """Whether a tenant is given, and has at most RECENT rows in a table. Its index then bounds a search, whatever others have."""
+    if tenant is None:
+        return False
+    return not (yield Query(f"select 1 from {table} where tenant = %s offset {RECENT} limit 1", [tenant]))
+
+
 def searched_since(until: datetime | None) -> Steps[datetime | None]:
     """The time from which on a search reads ended runs: at least RECENT of them. None if fewer are kept.
 

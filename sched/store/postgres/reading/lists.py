@@ -39,7 +39,8 @@ from rota.sched.store.postgres.jobs import pauses
 from rota.sched.store.postgres.jobs.earlier import REACHED
 from rota.sched.store.postgres.jobs.order import heads
 from rota.sched.store.postgres.key_order import row_in_order
-from rota.sched.store.postgres.reading.latest_rows import latest, searched_since
+from rota.sched.store.postgres.reading.latest_rows import has_few, latest, searched_since
+from rota.sched.store.postgres.reading.timeline import AFTER, timeline
 from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB, STATUS
 from rota.sched.store.status import StatusView, member_state, summary
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -123,6 +124,9 @@ LISTS = {
         order="ended_at desc",
         state="outcome",
         paged=("job_id", "ended_at", "scheduled_for"),
+    ),
+    "ended_schedule": _List(
+        "rota.ended_schedule", at="ended_at", order="ended_at desc, job_id desc", paged=("ended_at", "job_id")
     ),
 }
 
@@ -268,13 +272,15 @@ select to_regclass(%(table)s) is not null,
 
 
 @transaction()
-def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
+def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:  # noqa: PLR0911 - one for each way to read
     if kind == "day":
         return Page((yield from past_days(sizes=True)))
     if which.job is not None:
         which = replace(which, job=(yield from find_job(store, which.job)))
     if kind == "cause":
         return Page((yield from _causes(which)))
+    if kind == "timeline":
+        return Page((yield from _timeline(which)))
     if which.day is not None:
         return (yield from _page(which.day, which.after or ""))
     if which.page is not None:
@@ -410,7 +416,9 @@ def list_rows(kind: RowKind, which: Filter, *, recent: bool = False) -> Steps[li
 
 
 def _recent(kind: RowKind, which: Filter) -> Steps[Page]:
-    """Searches the latest rows."""
+    """Searches the latest rows, or all rows of a tenant that has no more than that."""
+    if (yield from has_few(LISTS[kind].table, which.tenant)):
+        return Page((yield from list_rows(kind, which)))
     if kind != "history":
         return Page((yield from list_rows(kind, which, recent=True)))
     since = yield from searched_since(which.until)
@@ -430,9 +438,17 @@ def _next_page(kind: RowKind, which: Filter) -> Steps[Page]:
     return Page(rows, " ".join(rows[-1][name] for name in of.paged) if len(rows) == which.page else None)
 
 
+def _timeline(which: Filter) -> Steps[list[Row]]:
+    job, _, at = (which.after or "").partition("@")
+    page = timeline([*conditions(which, "scheduled_for"), *[AFTER] * bool(job)])
+    values = _values(which) | {"after_job": job, "after_tick": at}
+    return (yield from _read(_columns("timeline"), f"({page}) x order by x.scheduled_for desc, x.job_id desc", values))
+
+
 def _causes(which: Filter) -> Steps[list[Row]]:
     """Groups the latest dead runs by their reasons."""
-    rest = f"{latest('dead', which)} where {_tests(LISTS['dead'], which)}"
+    table = "rota.dead" if (yield from has_few("rota.dead", which.tenant)) else latest("dead", which)
+    rest = f"{table} where {_tests(LISTS['dead'], which)}"
     found = causes((yield Query(f"select queue, handler, reason, died_at from {rest}", _values(which))), exact=True)
     for cause in found[: which.limit]:
         cause["first_at"], cause["last_at"] = rfc3339(cause["first_at"]), rfc3339(cause["last_at"])
@@ -460,7 +476,8 @@ def _columns(kind: RowKind, *, whole: bool = False) -> dict[str, str]:
         "args": "args" if whole else brief("args"),
     }
     special |= _pause_columns((lambda name: pauses.of_run("x", name)) if kind == "run" else _pause_of_job)
-    names = [*COLUMNS[kind].split(), "json_order"]
+    names = COLUMNS[kind].split()
+    names += ["json_order"] * ("args" in names)
     names += [f"{name}_order" for name in ("result", "checkpoint") if name in names]
     return {name: special.get(name, tick(name) if name.endswith("_at") else name) for name in names}
 

@@ -66,6 +66,16 @@ FORGET_WITH_JOBS = [
     )
 ] + [FORGET_ENDED]
 
+# Most schedules that have ended within `keep` still have history, so they are not checked.
+FORGET_SCHEDULES = """
+delete from rota.ended_schedule where ctid = any(array(
+  select ctid from rota.ended_schedule k where ended_at < now() - make_interval(secs => %s) and (
+    select true from rota.run where job_id = k.job_id
+    union all select true from rota.dead where job_id = k.job_id
+    union all select true from rota.history where job_id = k.job_id limit 1) is null
+  for update skip locked))
+"""
+
 STALE = f"select {DAY} from {TABLES} and {ATTACHED} and {older_than('%s')} order by 1"
 DETACHED = f"select 1 from {TABLES} and {DAY} = %s and not {ATTACHED}"
 
@@ -104,8 +114,14 @@ async def drop_history(store: Store, link: AsyncLink, keep: float, *, unset: boo
         else:
             lines.append(f"history: day {day} should be dropped, but is still there: {reason}")
             why[day] = reason
+    await link.run(_forget_schedules(keep))
     await link.run(_note(keep, why, unset=unset))
     return lines
+
+
+@transaction()
+def _forget_schedules(keep: float) -> Steps[None]:
+    yield Query(FORGET_SCHEDULES, [keep])
 
 
 async def _drop(link: AsyncLink, day: str) -> str | None:
