@@ -31,6 +31,7 @@ BENCHES = (
     "churn",
     "brokers",
     "history",
+    "tenants",
     "redrive",
     "submit_file",
     "interfaces",

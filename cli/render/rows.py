@@ -179,6 +179,15 @@ COLUMNS: dict[str, Columns] = {
     "run": {**_RUN, "STATE": "state", "ATTEMPT": "attempt", "BEGUN AT": "begun_at", "REASON": listed_reason},
     "history": {**_RUN, "OUTCOME": "outcome", "ATTEMPT": "attempt", "ENDED AT": "ended_at", "REASON": reason},
     "dead": {**_RUN, "ATTEMPTS": "attempt", "REDRIVEN": redriven, "DIED AT (UTC)": "died_at", "REASON": reason},
+    "timeline": {**_RUN, "SCHEDULE": "schedule_name", "STATE": "state", "ENDED AT": "ended_at", "REASON": "reason"},
+    "ended_schedule": {
+        "ID": lambda ended: short(ended["job_id"]),
+        "NAME": "name",
+        "HANDLER": "handler",
+        "QUEUE": "queue",
+        "SCHEDULE": schedule,
+        "ENDED AT (UTC)": "ended_at",
+    },
     "cause": {
         "RUNS": "runs",
         "HANDLER": "handler",

@@ -28,7 +28,18 @@ from rota.sched.model.names import own_name, split_handler
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.common.large_args import is_brief, whole
 from rota.sched.store.transaction import transaction
-from rota.sched.store.views import LISTED_JOB_STATES, CauseRow, DayRow, EndedScheduleRow, Filter, JobRow, Page, RowKind, RunRow, Timeline
+from rota.sched.store.views import (
+    LISTED_JOB_STATES,
+    CauseRow,
+    DayRow,
+    EndedScheduleRow,
+    Filter,
+    JobRow,
+    Page,
+    RowKind,
+    RunRow,
+    Timeline,
+)
 lazy from rota.sched.store.protocol import Store
 
 PAGE = 1000

@@ -76,13 +76,13 @@ lazy from rota.sched.model.trends import HandlerFigures as HandlerFigures
 lazy from rota.sched.model.trends import HandlerPeriod as HandlerPeriod
 lazy from rota.sched.store.status import StatusView as StatusView
 lazy from rota.sched.store.views import CauseRow as CauseRow
-lazy from rota.sched.store.views import EndedScheduleRow as EndedScheduleRow
-lazy from rota.sched.store.views import Timeline as Timeline
-lazy from rota.sched.store.views import TimelineRow as TimelineRow
 lazy from rota.sched.store.views import DayRow as DayRow
+lazy from rota.sched.store.views import EndedScheduleRow as EndedScheduleRow
 lazy from rota.sched.store.views import JobRow as JobRow
 lazy from rota.sched.store.views import JobView as JobView
 lazy from rota.sched.store.views import RunRow as RunRow
+lazy from rota.sched.store.views import Timeline as Timeline
+lazy from rota.sched.store.views import TimelineRow as TimelineRow
 lazy from rota.sched.timing.schedule import Schedule as Schedule
 lazy from rota.sched.timing.schedule import When as When
 lazy from rota.sched.timing.schedule import after as after

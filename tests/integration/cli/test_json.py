@@ -64,7 +64,7 @@ LINES = {
     "export": ["--list", "--day today"],
     "import celery-beat": ["beat:app --dry-run"],
     "import crontab": ["crontab --dry-run"],
-    "jobs": ["", "--handler nothing"],
+    "jobs": ["", "--handler nothing", "--ended"],
     "limits pause": ["api"],
     "limits resume": ["api"],
     "limits set": ["api --running 1"],
