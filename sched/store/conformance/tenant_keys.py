@@ -70,10 +70,11 @@ def test_a_key_is_free_for_a_job_without_a_tenant_once_no_tenant_holds_it(house:
     assert isinstance(_submit(house, _job(None))[0], Conflict)
     house.cancel(acme.id)
     house.bed.pass_time(8 * 86_400)
-    assert _submit(house, plain := _job(None)) == [JobRef(plain.id, duplicate=False)]
+    plain, acme = _job(None), _job("acme")
+    assert _submit(house, plain) == [JobRef(plain.id, duplicate=False)]
     house.cancel(plain.id)
     house.bed.pass_time(8 * 86_400)
-    assert _submit(house, acme := _job("acme")) == [JobRef(acme.id, duplicate=False)]
+    assert _submit(house, acme) == [JobRef(acme.id, duplicate=False)]
     assert isinstance(_submit(house, _job(None))[0], Conflict)
 
 
