@@ -13,31 +13,31 @@ alter table rota.key add primary key (scope, key, tenant);
 drop index rota.job_name;
 create unique index job_name on rota.job (name, coalesce(tenant, '')) where name is not null;
 
-create table rota.job_tenant as
+create table rota.tenant_of_job as
 select id as job_id, tenant from rota.job where tenant <> ''
 union select job_id, tenant from rota.run where tenant <> ''
 union select job_id, tenant from rota.dead where tenant <> ''
 union select job_id, tenant from rota.history where tenant <> '';
-analyze rota.job_tenant;
+analyze rota.tenant_of_job;
 
 -- The receipts of a run stay as they are, because their scope names the run. The row of each other key becomes its guard.
 insert into rota.key (scope, key, tenant, job_id, request, until)
-select k.scope, k.key, j.tenant, k.job_id, k.request, k.until from rota.key k join rota.job_tenant j using (job_id)
+select k.scope, k.key, j.tenant, k.job_id, k.request, k.until from rota.key k join rota.tenant_of_job j using (job_id)
 where k.scope !~ '^run [0-9a-f-]{36}@';
-update rota.key k set job_id = null, request = '' from rota.job_tenant j
+update rota.key k set job_id = null, request = '' from rota.tenant_of_job j
 where j.job_id = k.job_id and k.tenant = '' and k.scope !~ '^run [0-9a-f-]{36}@';
 
-update rota.key_runner k set tenant = j.tenant from rota.job_tenant j where j.job_id = k.job_id;
-update rota.former_key k set tenant = j.tenant from rota.job_tenant j where j.job_id = k.job_id;
-update rota.former_name k set tenant = j.tenant from rota.job_tenant j where j.job_id = k.job_id;
+update rota.key_runner k set tenant = j.tenant from rota.tenant_of_job j where j.job_id = k.job_id;
+update rota.former_key k set tenant = j.tenant from rota.tenant_of_job j where j.job_id = k.job_id;
+update rota.former_name k set tenant = j.tenant from rota.tenant_of_job j where j.job_id = k.job_id;
 
 -- Only the memory of an upsert moves. Those of declared schedules belong to their app.
 with moved as (
   insert into rota.applied_schedule (name, tenant, memories)
   select a.name, j.tenant, jsonb_build_object('', a.memories -> '')
-  from rota.applied_schedule a join rota.job_tenant j on j.job_id::text = a.memories -> '' ->> 'job'
+  from rota.applied_schedule a join rota.tenant_of_job j on j.job_id::text = a.memories -> '' ->> 'job'
   returning name)
 update rota.applied_schedule a set memories = memories - '' from moved where a.name = moved.name;
 delete from rota.applied_schedule where memories = '{}';
 
-drop table rota.job_tenant;
+drop table rota.tenant_of_job;
