@@ -220,13 +220,13 @@ def test_a_schedule_that_was_stored_after_the_snapshot_is_found_by_its_name(plac
 
 
 @on_every_store
-@pytest.mark.parametrize("options", [{"queue": "new"}, {"tenant": "acme"}])
-def test_an_upsert_takes_effect_if_and_only_if_the_transaction_commits(place, client, options):
+@pytest.mark.parametrize("change", [{"queue": "new"}, {"handler": "other"}])
+def test_an_upsert_takes_effect_if_and_only_if_the_transaction_commits(place, client, change):
     upsert = {"name": "hourly", "on_conflict": "replace"}
     client.submit(send.call(1), every("1h"), **upsert)
     with Session(place.engine) as session:
         for end, n in ((session.rollback, 1), (session.commit, 2)):
-            client.submit(send.call(2), every("2h"), connection=session, **upsert, **options)
+            client.submit(replace(send.call(2), **change), every("2h"), connection=session, **upsert)
             end()
             assert [row["args"] for row in place.house.find("schedule")] == [{"n": n}]
 

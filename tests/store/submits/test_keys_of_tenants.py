@@ -153,7 +153,7 @@ def test_a_command_takes_the_tenant_of_a_name(place, client):
 
 @on(POSTGRES)
 def test_the_rows_of_a_file_share_a_key_only_within_a_tenant(place, client, tmp_path):
-    (file := tmp_path / "jobs.csv").write_text("key,tenant\npay,acme\npay,globex\n")
+    (file := tmp_path / "jobs.csv").write_text("job.key,job.tenant\npay,acme\npay,globex\n")
     for _ in range(2):
         assert (done := rota(place, f"submit send --file {file}")).exit_code == 0, done.output
     assert tenants(client) == ["acme", "globex"]
