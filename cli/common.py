@@ -40,7 +40,7 @@ _REPEAT = "run the same command again, which is safe"
 AFTER_CTRL_C = {
     "cancel": "the same command continues with the rest",
     **dict.fromkeys(("apply", "pause", "resume", "migrate", "import crontab", "import celery-beat"), _REPEAT),
-    **dict.fromkeys(("approve", "deny"), _REPEAT),
+    **dict.fromkeys(("approve", "deny", "erase"), _REPEAT),
     **dict.fromkeys(("limits set", "limits unset", "limits pause", "limits resume"), "`rota limits list` shows it"),
     **dict.fromkeys(("access allow", "access revoke"), "`rota access list` shows it"),
     **dict.fromkeys(("parked replay", "parked drop"), "`rota parked list` shows what is left"),

@@ -277,6 +277,7 @@ VALUES = (
     rota.StreamItem,
     Cancelled,
     DeadResult,
+    rota.Erased,
     rota.Backfilled,
     Gap,
     Applied,

@@ -74,7 +74,7 @@ class RunFailed(RotaError):
 
 
 class ResultLost(RotaError):
-    """A worker of Rota 0.6 or earlier has let a run succeed without storing its result.
+    """A run has succeeded, but its result is gone: its tenant was erased, or a worker of Rota 0.6 or earlier has not stored it.
 
     The work is done, so do not submit the job again.
 
@@ -88,7 +88,7 @@ class ResultLost(RotaError):
 
 
 class TimedOut(RotaError, TimeoutError):
-    """The run that `Client.wait` waited for has not ended in time. The run continues."""
+    """The run that `Client.wait` waited for has not ended in time, or one that `Client.erase` waited for. The run continues."""
 
     code = "timed_out"
 

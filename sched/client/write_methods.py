@@ -16,6 +16,7 @@ lazy from rota.sched.client.apply import AnyApp, Applied, applying
 lazy from rota.sched.client.approvals import Decision, deciding
 lazy from rota.sched.client.backfill import backfilling
 lazy from rota.sched.client.cancel import cancelling
+lazy from rota.sched.client.erase import erasing
 lazy from rota.sched.client.members import pausing, pausing_queue
 lazy from rota.sched.client.redrive import Progress, discarding, how_to_redrive, redriving, selecting
 lazy from rota.sched.client.retry import retrying
@@ -35,8 +36,10 @@ lazy from rota.sched.model.edits import (
     Triggered,
     Update,
 )
+lazy from rota.sched.model.erase import Erased, EraseProgress
 lazy from rota.sched.model.filters import RunKeywords, Which
 lazy from rota.sched.model.job import Call, JobRef
+lazy from rota.sched.model.policy import Duration
 lazy from rota.sched.model.request import Options, Parts, Submittable
 lazy from rota.sched.model.states import State
 lazy from rota.sched.model.steps import Signalled, new_signal
@@ -558,3 +561,30 @@ class WriteMethods(Base):
         """
         chosen = yield from selecting(self.store, runs, which, everything=everything, members_of=members_of)
         return (yield from discarding(self.store, chosen, self.name, reason, progress=progress, dry_run=dry_run))
+
+    @request
+    def erase(
+        self, *, tenant: str, timeout: Duration = "60s", dry_run: bool = False, progress: EraseProgress | None = None
+    ) -> Plan[Erased]:
+        """Cancels the jobs of a tenant, waits for its running attempts, and deletes all that the store has of it.
+
+            client.erase(tenant="acme")
+
+        That includes history, dead runs, steps, streams, signals, logs, job keys, names, events, limits and the rights of AMQP
+        users. No `on_cancel` or `on_dead` runs. A job of another tenant that needs the success of an unfinished or dead job is
+        cancelled. If it reads the result of an erased job, it gets `ResultLost`.
+
+        Rota commits in small batches, and keeps the tenant paused until the end. If an erase is interrupted, repeat it.
+
+        Args:
+            tenant: the tenant's name.
+            timeout: the longest time to wait for the running attempts to stop.
+            dry_run: change nothing, and return what the tenant has.
+            progress: a function that gets a step and a number: "cancelling" or "deleting" with the jobs and runs of each batch,
+                and "waiting" with the runs that are still running. If it raises an exception, the erase stops.
+
+        Raises:
+            TimedOut: an attempt has not stopped in time.
+            Refused: an app declares a schedule for the tenant, a program keeps submitting jobs for it, or the caller is one of its jobs.
+        """
+        return (yield from erasing(self.store, tenant, self.name, timeout=timeout, dry_run=dry_run, progress=progress))

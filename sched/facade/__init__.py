@@ -60,6 +60,7 @@ lazy from rota.sched.model.edits import Edited as Edited
 lazy from rota.sched.model.edits import Held as Held
 lazy from rota.sched.model.edits import PauseResult as PauseResult
 lazy from rota.sched.model.edits import Triggered as Triggered
+lazy from rota.sched.model.erase import Erased as Erased
 lazy from rota.sched.model.job import Call as Call
 lazy from rota.sched.model.job import JobRef as JobRef
 lazy from rota.sched.model.limits import Breaker as Breaker

@@ -26,7 +26,8 @@ lazy from rota.sched.store.common.limits.renew_gates import Progress
 lazy from rota.sched.store.common.needs.waiters import Counted
 lazy from rota.sched.store.common.needs.waiters import Place as EdgeKey
 lazy from rota.sched.store.common.overdue import Expecting
-lazy from rota.sched.store.transaction import Steps, Transaction
+lazy from rota.sched.store.table_names import Table
+lazy from rota.sched.store.transaction import Query, Steps, Transaction
 lazy from rota.sched.store.views import Filter, Row, RowKind
 
 
@@ -692,3 +693,14 @@ class Statements(Protocol):
 
     def revive_signals(self, ids: Sequence[str]) -> Steps[None]:
         """Lets the unread start signals of these redriven jobs follow their keys again."""
+
+    # Erases a tenant (`common/erase.py`).
+
+    def tables(self) -> Steps[dict[str, Table]]:
+        """The store's own tables, by their names without the prefix."""
+
+    def query(self, sql: str, **params: Any) -> Query:
+        """A statement in the SQL that all stores share. Parameters are written `:name`. A list or tuple follows `in`, and is not empty."""
+
+    def unname_messages(self, tenant: str, most: int) -> Steps[bool]:
+        """Removes a tenant's name from up to `most` messages, if the store is also the broker. Returns whether it has found any."""

@@ -1,5 +1,17 @@
 """The names of the stores' tables, without their prefix. Tests compare them with the schemas."""
 
+from collections.abc import Sequence
+from typing import NamedTuple
+
+
+class Table(NamedTuple):
+    """A table as SQL names it, with its columns, and those by which an index finds a row."""
+
+    name: str
+    columns: Sequence[str]
+    key: Sequence[str]
+
+
 _OF_JOBS = (
     *(
         "job",

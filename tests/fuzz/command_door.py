@@ -33,6 +33,7 @@ FIRST = {
     "retry": [MISSING_JOB],
     "redrive": ["--tenant=nobody"],
     "discard": ["--tenant=nobody"],
+    "erase": ["--tenant=nobody"],
     "preview": ["0 2 * * *"],
 }
 """Arguments that a command needs next to a hostile option."""

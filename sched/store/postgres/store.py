@@ -47,6 +47,7 @@ lazy from rota.sched.store.postgres.jobs import (
     changes,
     claim,
     earlier,
+    erase,
     find_job,
     fire_schedules,
     handlers,
@@ -478,6 +479,10 @@ class PostgresStore(Base):
     expecting = static(lambda: overdue.expecting)
     write_expected = static(lambda: overdue.write_expected)
     add_overdue_events = static(lambda: overdue.add_overdue_events)
+
+    tables = static(lambda: erase.tables)
+    query = static(lambda: erase.query)
+    unname_messages = static(lambda: erase.unname_messages)
 
     keep_house = method(lambda: housekeeping.keep_house)
 

@@ -52,6 +52,7 @@ lazy from rota.sched.store.sql import (
     begin_and_end,
     changes,
     claim,
+    erase,
     events,
     find_job,
     fire_schedules,
@@ -492,6 +493,10 @@ class SqlStore(Base):
     expecting = static(lambda: overdue.expecting)
     write_expected = static(lambda: overdue.write_expected)
     add_overdue_events = method(lambda: overdue.add_overdue_events)
+
+    tables = static(lambda: erase.tables)
+    query = static(lambda: erase.query)
+    unname_messages = static(lambda: erase.unname_messages)
 
     keep_house = method(lambda: housekeeping.keep_house)
 

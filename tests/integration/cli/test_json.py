@@ -60,6 +60,7 @@ LINES = {
     "deny": ["hourly nothing"],
     "discard": ["--all", "--all --dry-run"],
     "doctor": ["", "beat:app"],
+    "erase": ["--tenant nobody --dry-run", "--tenant nobody --yes"],
     "explain": ["hourly"],
     "export": ["--list", "--day today"],
     "import celery-beat": ["beat:app --dry-run"],

@@ -21,6 +21,7 @@ RELEASED = [
     "DeadResult",
     "Each",
     "Edited",
+    "Erased",
     "HandlerFigures",
     "HandlerPeriod",
     "Held",

@@ -134,6 +134,7 @@ REQUESTS = {
     "dead": ({}, RunKeywords.__annotations__),
     "redrive": ({"queue": "shop"}, Which.__annotations__),
     "discard": ({"queue": "shop"}, Which.__annotations__),
+    "erase": ({"tenant": "nobody"}, ()),
 }
 
 

@@ -1,0 +1,54 @@
+"""The part of an erase that only Postgres needs (`sched/store/common/erase.py`)."""
+
+import json
+import re
+from typing import Any
+
+from rota.sched.store.table_names import POSTGRES, Table
+from rota.sched.store.transaction import Query, Steps, first_value
+
+TABLES = """
+select c.relname::text,
+  array(select a.attname::text from pg_attribute a where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped order by a.attnum),
+  array(select a.attname::text from pg_constraint k, unnest(k.conkey) with ordinality x(number, n), pg_attribute a
+    where k.conrelid = c.oid and k.contype = 'p' and a.attrelid = c.oid and a.attnum = x.number order by x.n)
+from pg_class c where c.relnamespace = 'rota'::regnamespace and c.relname::text = any(%s::text[])
+"""
+_WITHOUT_PRIMARY_KEY = {"history": ("job_id", "ended_at")}
+
+# A work message has the tenant only for people (sched/broker/work.py). It has to stay, because it may bundle the runs of others.
+UNNAME = """
+with found as materialized (
+  select id from rota.broker_message
+  where position(%(single)s::text::bytea in body) > 0 or position(%(bundled)s::text::bytea in body) > 0 limit %(most)s
+),
+written as (
+  update rota.broker_message
+  set body = decode(replace(replace(encode(body, 'escape'), %(single)s::text, '"tenant":null'), %(bundled)s::text, ',null]'), 'escape')
+  where id in (select id from rota.broker_message where id in (select id from found) for update skip locked)
+)
+select exists (select from found)
+"""
+
+
+def tables() -> Steps[dict[str, Table]]:
+    """Leaves out the tables that users have created in the same schema."""
+    rows = yield Query(TABLES, [[*POSTGRES]])
+    return {name: Table(f"rota.{name}", columns, _WITHOUT_PRIMARY_KEY.get(name, key)) for name, columns, key in rows}
+
+
+def query(sql: str, **params: Any) -> Query:
+    values: list[Any] = []
+
+    def bound(value: Any) -> str:
+        if isinstance(value, list | tuple):
+            return f"({', '.join(map(bound, value))})"
+        values.append(value)
+        return "%s"
+
+    return Query(re.sub(r":(\w+)", lambda found: bound(params[found[1]]), sql), values)
+
+
+def unname_messages(tenant: str, most: int) -> Steps[bool]:
+    name = json.dumps(tenant)
+    return first_value(UNNAME, {"single": f'"tenant":{name}', "bundled": f",{name}]", "most": most})
