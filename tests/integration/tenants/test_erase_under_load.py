@@ -19,11 +19,11 @@ def traces(fleet):
 
 
 def test_an_erase_under_load_leaves_no_trace_and_spares_the_other_tenant(store_url, tmp_path):
-    from app import broken, effect, paged_effect  # noqa: PLC0415 - the demo app
+    from app import broken, effect, hanging_effect  # noqa: PLC0415 - the demo app
 
     with ready_fleet(store_url, "store", tmp_path) as fleet, Client.open(store_url) as client:
         client.submit(broken.call(key="secret"), tenant="acme")
-        slow = client.submit(paged_effect.call(key="secret", pages=10_000, hold=0.05), tenant="acme")
+        slow = client.submit(hanging_effect.call(key="secret"), tenant="acme", timeout="1h")
         fleet.until("the slow job to begin", lambda: client.get(slow).state == "running")
         keys = [("acme", "secret"), ("globex", "public")] * 300
         client.submit_many(Submission(effect.call(key=key), tenant=tenant) for tenant, key in keys)
