@@ -29,6 +29,7 @@ RELEASED = [
     "JobRow",
     "JobView",
     "Limit",
+    "LimitRow",
     "LogHandler",
     "NoRetry",
     "NotFound",
