@@ -3,6 +3,7 @@
 import json
 from datetime import timedelta
 
+import psycopg
 import pytest
 import sqlalchemy as sa
 from rota import AsyncClient, Client, EndedScheduleRow, TimelineRow, UsageError, after, at, every
@@ -13,6 +14,7 @@ from rota.sched.client import lists
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.edits import Trigger
+from rota.sched.store.postgres.migrate import migrations
 from rota.sched.store.sql import tables
 from rota.sched.store.transaction import Query, transaction
 from rota.sched.store.views import Filter
@@ -282,3 +284,15 @@ def test_each_day_of_history_has_an_index_that_leaves_out_runs_without_a_tenant(
         "select from pg_index where indrelid = inhrelid and pg_get_expr(indpred, indrelid) = '(tenant IS NOT NULL)'"
     )
     assert place.sql(f"{days} and exists ({partial})") == place.sql(days) != []
+
+
+def test_postgres_keeps_the_names_of_schedules_that_have_ended_before_the_upgrade(empty_store_url):
+    old = f"""insert into rota.dead {FILLS["dead"]} from unnest(array['acme']) tenant;
+      insert into rota.former_name select 'payroll', job_id, '2100-01-15 00:00+00' from rota.dead"""
+    with psycopg.connect(empty_store_url) as db:
+        db.execute("".join([*migrations("", "0908"), old]))
+    with Client.open(empty_store_url) as client:
+        client.store.migrate()
+        assert shown(client.timeline(tenant="acme")) == [("payroll", "dead")]
+        (ended,) = client.ended_schedules(tenant="acme")
+        assert (ended["schedule"], ended["ended_at"]) == (None, "2100-01-01T00:00:00.000000Z")

@@ -264,7 +264,7 @@ def test_no_index_covers_columns_that_every_attempt_changes(house):
     )
     assert {name for name, _ in rows} == {
         *("job_id", "scheduled_for", "part", "queue", "ready_at", "claimed_at"),
-        *("limits", "due_at", "expires_at", "waits_for"),
+        *("limits", "due_at", "expires_at", "waits_for", "tenant"),
     }
     conditions = " ".join({where for _, where in rows if where})
     assert set(re.findall(r"[a-z]+_at", conditions)) == {"ready_at", "expires_at"}
