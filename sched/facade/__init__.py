@@ -80,6 +80,7 @@ lazy from rota.sched.store.views import DayRow as DayRow
 lazy from rota.sched.store.views import EndedScheduleRow as EndedScheduleRow
 lazy from rota.sched.store.views import JobRow as JobRow
 lazy from rota.sched.store.views import JobView as JobView
+lazy from rota.sched.store.views import LimitRow as LimitRow
 lazy from rota.sched.store.views import RunRow as RunRow
 lazy from rota.sched.store.views import Timeline as Timeline
 lazy from rota.sched.store.views import TimelineRow as TimelineRow

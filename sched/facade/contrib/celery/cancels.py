@@ -1,6 +1,6 @@
 """Cancels the jobs of revoked and purged tasks, and passes a cancel, a pause and waiters on to the jobs that continue a task."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any
@@ -12,6 +12,7 @@ from rota.sched.client import default
 from rota.sched.model.edits import Cancel, Cancelled, Pause
 from rota.sched.model.hosted_tasks import task_of
 from rota.sched.model.waits import waits_for
+from rota.sched.store.common.find_job import Ambiguous
 from rota.sched.store.common.needs.submit import share_waiters
 from rota.workers.hosted.reports import REPORTS, REVOKED
 lazy from rota.sched.store.views import JobView
@@ -33,6 +34,20 @@ def purge(queue: str) -> int:
     return ended
 
 
+def _jobs_with(keys: Iterable[str]) -> Iterator[tuple[str, JobView | None]]:
+    """A target and a view for the job of each key. In Celery, all tenants share the ids of tasks."""
+    client = default.clients_of(None).blocking
+    for key in keys:
+        found: list[tuple[str, JobView | None]]
+        try:
+            found = [(f"key:{key}", client.get(f"key:{key}"))]
+        except NotFound:
+            found = [(f"key:{key}", None)]
+        except Ambiguous as error:
+            found = [(job_id, client.get(job_id)) for job_id in error.jobs]
+        yield from found
+
+
 def revoke(task_id: str, *, terminate: bool, again: bool = True) -> None:
     """Cancels the jobs of a task.
 
@@ -43,16 +58,12 @@ def revoke(task_id: str, *, terminate: bool, again: bool = True) -> None:
     if not default.depth():  # a cancel joins Django's transaction, and no other
         sending.refuse_if_held_back([task_id], "revoke")
     uncommitted = task_id in sending.sent_in_transactions() and default.depth()
-    for key in sending.keys_of(task_id) if uncommitted else sending.used_keys(task_id):
-        try:
-            view = client.get(f"key:{key}")
-        except NotFound:
-            view = None
+    for target, view in _jobs_with(sending.keys_of(task_id) if uncommitted else sending.used_keys(task_id)):
         row = view and (view.job or next(iter(view.runs), None))
         if row and row["handler"] == REVOKED:
             return
         try:
-            done, found = client.cancel(f"key:{key}", running=terminate, reason="revoked"), True
+            done, found = client.cancel(target, running=terminate, reason="revoked"), True
         except NotFound:
             continue  # the key of an ended job expires, while a job with a later key may still wait
         if view:

@@ -10,7 +10,7 @@ from alembic import op
 from sqlalchemy.dialects.mysql import LONGTEXT
 
 revision = "0031"
-down_revision = "0029"
+down_revision = "0030"
 
 _OPTIONS: dict[str, Any] = {
     f"{dialect}_{option}": value
