@@ -363,7 +363,7 @@ def code(node: Any) -> str:
     text = ast.unparse(node).replace("'", '"').replace("PATIENCE", str(PATIENCE)) if node else ""
     text = text.replace("TIMEOUT", str(TIMEOUT)).replace("float | str | timedelta", "Duration")
     text = text.replace("Listing[", "Iterator[")
-    return re.sub(r"(?:Plan|Unpack)\[(.+)\]", r"\1", text.replace("_NOT_GIVEN", "None"))
+    return re.sub(r"(?:Plan|Unpack)\[(.+)\]", r"\1", text.replace("_NOT_GIVEN", "None").replace("_ANY_TENANT", "..."))
 
 
 def fields(node: Any) -> list[Field]:

@@ -75,11 +75,13 @@ class Client(Requests, Blocking):
 
     def close(self) -> None:
         """Closes the connection. The next request opens a new one."""
-        self._link.close()
-        self._close_listeners()
+        if self._parent is None:
+            self._link.close()
+            self._close_listeners()
 
     def run[T](self, txn: Transaction[T]) -> T:
         """Runs one of the store's transactions on this client's connection."""
+        self._check_whole_store("run")
         return self._do(plans.single(txn))
 
     def stream(
@@ -109,7 +111,7 @@ class Client(Requests, Blocking):
             TimedOut: no item has come in time.
             UsageError: the job is a schedule, and you have not named a run.
         """
-        self._has_streamed = True
+        self._note_stream()
         return Stream(self.store, target, after, timeout, follow=follow)
 
     def _rows[T](self, listing: Listing[T]) -> Rows[T]:
@@ -153,10 +155,12 @@ class AsyncClient(Requests, Awaited):
 
     async def close(self) -> None:
         """Closes the connection. The next request opens a new one."""
-        await self._link.close()
-        self._close_listeners()
+        if self._parent is None:
+            await self._link.close()
+            self._close_listeners()
 
     async def run[T](self, txn: Transaction[T]) -> T:
+        self._check_whole_store("run")
         return await self._do(plans.single(txn))
 
     def stream(
@@ -168,7 +172,7 @@ class AsyncClient(Requests, Awaited):
         follow: bool = True,
     ) -> AsyncStream:
         """As `Client.stream`, for `async for`."""
-        self._has_streamed = True
+        self._note_stream()
         return AsyncStream(self.store, target, after, timeout, follow=follow)
 
     def _rows[T](self, listing: Listing[T]) -> AsyncRows[T]:

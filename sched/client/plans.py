@@ -22,6 +22,7 @@ from rota.sched.model.job import JobRef, NewJob
 from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs
 from rota.sched.store.shared_links import LockedError
 from rota.sched.store.transaction import Transaction, Work
+lazy from rota.sched.client.tenants import check_jobs
 lazy from rota.sched.model.job import Origin
 lazy from rota.sched.model.steps import Signalled
 lazy from rota.sched.store.protocol import Store
@@ -215,6 +216,8 @@ def submitting(
 
     first: a plan to run instead of the first try, for a single job (`shared_commits.py`).
     """
+    if store.tenant is not None:
+        check_jobs(store.tenant, jobs)
     refs: list[JobRef] = []
     run, connection = calling_run(), joining(store, connection)
     with run._submitting(store, jobs, connection) if run else nullcontext(partial(_request, store)) as request:  # noqa: SLF001

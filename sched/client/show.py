@@ -27,6 +27,7 @@ from rota.sched.timing.edit import RULES
 from rota.sched.timing.ticks import next_tick
 lazy from rota.sched.client.plans import Plan
 lazy from rota.sched.store.protocol import Store
+lazy from rota.sched.store.tenant_store import without_others
 lazy from rota.sched.timing.schedule import Schedule
 
 _WITHIN = (600.0, 86_400.0, None)
@@ -61,6 +62,8 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
     stored, signals = yield shown(store, view.id, ticks)
     stored, parents = yield family(store, view.id, stored)
     view = replace(view, runs=[*map(_with_progress, view.runs)], steps=stored, signals=signals, parents=parents)
+    if store.tenant is not None:
+        view = yield without_others(store, view)
     ids = [clean_up_id(run) for run in view.history if run["outcome"] in OUTCOMES]
     return replace(view, clean_up=(yield _first_known(store, ids))) if ids else view
 

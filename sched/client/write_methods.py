@@ -135,7 +135,8 @@ class WriteMethods(Base):
             items: calls, (call, when) tuples, or `Submission` objects for jobs with options.
             connection: stores all jobs or none in a transaction of yours, as for `submit`.
         """
-        return (yield from plans.submitting(self.store, requests.new_jobs(items), connection))
+        jobs = requests.new_jobs(items, tenant=self.store.tenant)
+        return (yield from plans.submitting(self.store, jobs, connection))
 
     @request
     def cancel(  # noqa: PLR0913 - the fields of the request

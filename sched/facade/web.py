@@ -2,6 +2,7 @@
 
 import os
 from dataclasses import replace
+from typing import Any
 lazy from uuid import UUID
 
 from rota.sched.base.arguments import quoted
@@ -19,26 +20,32 @@ lazy from starlette.types import Receive, Scope, Send
 
 __all__ = ["Console", "User", "events"]
 
+_ANY_TENANT: Any = object()
 
-async def events(app: App, job: str | UUID | JobRef | RunKey, request: Request) -> Response:
+
+async def events(
+    app: App, job: str | UUID | JobRef | RunKey, request: Request, *, tenant: str = _ANY_TENANT
+) -> Response:
     """Returns a response of FastAPI or Starlette that sends a job's stream as server-sent events.
 
     The response continues after the request's `Last-Event-ID`. It ends after 20 seconds, and a browser then reconnects. Your
-    endpoint has to check that its user may read the job.
+    endpoint has to check that its user may read the job, or give the user's `tenant`.
 
     Args:
         app: the app whose store has the job.
         job: the job's full id, or `ID@TIME` for a run of a schedule. Anything else gets the status 404, also a job key.
         request: the request of your endpoint.
+        tenant: answer only for this tenant's jobs. Any other job gets the status 404, as an unknown one does. Default: all jobs.
 
     Raises:
-        UsageError: `app` or `request` has the wrong type, or no store is set.
+        UsageError: `app` or `request` has the wrong type, or no store is set. Or `tenant` is not a name, which includes None.
     """
     if not isinstance(app, App):
         raise UsageError(f"app is {quoted(app)}: give the rota.App that has the job's handler")
     if not isinstance(request, Request):
         raise UsageError(f"request is {quoted(request)}: give the Request of FastAPI or Starlette")
-    return await respond(app.async_client, job.id if isinstance(job, JobRef) else str(job), request)
+    client = app.async_client if tenant is _ANY_TENANT else app.async_client.for_tenant(tenant)
+    return await respond(client, job.id if isinstance(job, JobRef) else str(job), request)
 
 
 class Console:

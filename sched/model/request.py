@@ -230,13 +230,17 @@ def graph(known: Known) -> JobGraph:
 
 
 def new_jobs(
-    items: Iterable[Submittable], shared: JobGraph | None = None, originals: Iterable[object] = ()
+    items: Iterable[Submittable],
+    shared: JobGraph | None = None,
+    originals: Iterable[object] = (),
+    tenant: str | None = None,
 ) -> list[NewJob]:
     """Returns the jobs of a `submit_many`, in order. Raises UsageError for the first invalid item, with its position.
 
     shared: one builder for all items, so that a job which several of them need is built only once. Without it, each
         item is built separately.
     originals: the items as the user gave them, if `items` are copies.
+    tenant: the tenant of the items that name none. Not together with `shared`.
     """
     if not isinstance(items, Iterable) or isinstance(items, str | bytes | dict):
         raise UsageError(f"items is {quoted(items)}: give a list of handler.call(...)")
@@ -251,6 +255,8 @@ def new_jobs(
             submissions[item] = n
         else:
             call, when = item if isinstance(item, tuple) and len(item) == 2 else (item, now)
+        if tenant is not None and options.get("tenant") is None:
+            options = {**options, "tenant": tenant}
         # Most jobs differ from the one before only in their arguments. They need no other check.
         plain = isinstance(call, Call) and not options and not _carries(call)
         same = (call.handler, call.queue, id(when), current()) if plain else None

@@ -30,6 +30,7 @@ class BaseStore(_Checked):
     """The base class of stores."""
 
     masked_url: str
+    tenant: str | None = None
     swept_line = ""
     throwaway = bounds_lock_waits = listening = has_lanes = False
     on_waiters: Callable[[Sequence[str]], None] = staticmethod(lambda _: None)

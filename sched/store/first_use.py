@@ -9,10 +9,10 @@ from importlib import import_module
 from typing import Any, Concatenate, cast
 
 DEFERRED = (
-    *(f"client.{name}" for name in ("lists", "members", "show", "streams", "trends", "wait")),
+    *(f"client.{name}" for name in ("lists", "members", "show", "streams", "tenants", "trends", "wait")),
     "handlers.signature",
     *(f"model.{name}" for name in ("backfill", "dead", "edits", "planning")),
-    *(f"store.{name}" for name in ("values", "views")),
+    *(f"store.{name}" for name in ("tenant_store", "values", "views")),
     *(
         f"store.common.{name}"
         for name in ("changes", "children", "on_conflict", "order", "overdue", "redrive", "start_signals")

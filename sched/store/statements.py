@@ -118,6 +118,9 @@ class Statements(Protocol):
     def tenant_of(self, job_id: str) -> Steps[str | None]:
         """The tenant of a job, also of one that has ended. None if it has none, or if the job is unknown."""
 
+    def jobs_of_tenant(self, ids: Sequence[str], tenant: str) -> Steps[Sequence[str]]:
+        """The ids among these whose jobs belong to a tenant, also if they have ended."""
+
     def permitted(self, sender: Sender | None, job_id: str) -> Steps[bool]:
         """Whether the sender has the required rights on a job or on any of its remaining runs."""
 

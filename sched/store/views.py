@@ -269,7 +269,8 @@ class JobView:
         once it has an answer. `left_aside` has the latest signals that did not fit, with the reasons.
     signals: the latest 100 signals, with signal_name, value, bytes, key, sent_at, sent_by, and the wait that it was `taken_by`.
     order: None unless the job is in the line of an order key. It then has the `order_key`, the id of the `first` job of the line, the
-        numbers of jobs `ahead` of it and `behind` it, and its `release_on_dead`. Numbers above 1,000 are estimates.
+        numbers of jobs `ahead` of it and `behind` it, and its `release_on_dead`. Numbers above 1,000 are estimates. For a tenant's client,
+        `first` is None if that job is not the tenant's.
     parents: up to 20 runs that have called the job, each with its job_id and scheduled_for, and the step_name of its call.
     clean_up: the id of the `on_cancel` job for its latest cancelled run. None if there is none.
     """

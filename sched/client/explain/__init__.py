@@ -214,7 +214,7 @@ def _own_reasons(
 
 def _with_first_job(store: Store, view: JobView, status: StatusView, reasons: list[Finding]) -> Plan[list[Finding]]:
     """If a job waits behind others with its order key, adds to its reason why the first of these jobs has not ended."""
-    if view.order and view.order["ahead"]:
+    if view.order and view.order["ahead"] and view.order["first"]:
         with suppress(NotFound):
             first = yield from _judged(store, (yield from showing(store, view.order["first"], None, 1)))
             its, *_ = yield from _own_reasons(store, first, status, first.id)

@@ -11,7 +11,8 @@ def of_waiter(view: JobView, status: StatusView) -> Finding:
     needs = view.needs
     assert needs is not None
     if dead := needs["blocking"]:
-        remedy = do("redrive", target=needs["dead"][0]) if dead == 1 else do("redrive_members", job=view.id)
+        one = dead == 1 and needs["dead"]  # a tenant's client lacks the ids of other tenants
+        remedy = do("redrive", target=needs["dead"][0]) if one else do("redrive_members", job=view.id)
         return Finding("dead_member", say("needs", needs=needs), remedy)
     if needs["left"]:
         deep = needs["members"] > needs["direct"]["members"]

@@ -32,6 +32,7 @@ def find_job(
     tasks: the text may be the id of a hosted task. False saves a statement.
     tenant: only the jobs of this tenant count.
     """
+    tenant = store.tenant or tenant
     if sender is not None:
         return (yield from _find_for(store, text, sender))
     ids = yield from store.jobs_named(text)

@@ -225,7 +225,8 @@ def _resolved(store: Store, which: DeadFilter, batch: DeadResult) -> Steps[list[
     found = []
     for key in which.keys[: which.portion]:
         try:
-            found.append(RunKey((yield from find_job(store, key.job_id, which.sender)), key.scheduled_for))
+            job_id = yield from find_job(store, key.job_id, which.sender, tenant=which.tenant)
+            found.append(RunKey(job_id, key.scheduled_for))
         except Refused as error:
             leave(batch, [key], refusal("no_job", error=str(error)))
     return list(dict.fromkeys(found))
@@ -237,7 +238,7 @@ def _begin(store: Store, which: DeadFilter, batch: DeadResult) -> Steps[DeadFilt
     The returned filter skips the runs that die from now on, or else a redrive of failing runs might never end.
     """
     if which.job is not None:
-        which = replace(which, job=(yield from find_job(store, which.job, which.sender)))
+        which = replace(which, job=(yield from find_job(store, which.job, which.sender, tenant=which.tenant)))
     now, batch.total = yield from store.count_dead(which)
     yield from _check_names(store, which, known=batch.total > 0)
     return replace(which, until=min(which.until or now, now))

@@ -146,7 +146,7 @@ def comes_later(store: Store, run: RunKey, which: DeadFilter) -> Steps[bool]:
     """Whether a later batch selects a run."""
     for name in (key.job_id for key in which.keys if key.scheduled_for == run.scheduled_for):
         with suppress(Refused):
-            if (yield from find_job(store, name, which.sender)) == run.job_id:
+            if (yield from find_job(store, name, which.sender, tenant=which.tenant)) == run.job_id:
                 return bool((yield from store.named_dead([run], which)))
     if which.keys or which.job is not None:
         return False

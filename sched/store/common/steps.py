@@ -150,7 +150,8 @@ def send_signal(
 
     def steps() -> Steps[Signalled]:
         span = id_range(target)
-        by_id = sender is None and span is not None and span.low == target  # try a full id without a search
+        sees_all = sender is None and store.tenant is None
+        by_id = sees_all and span is not None and span.low == target  # try a full id without a search
         if by_id and (verdict := (yield from store.add_signal(target, tick, signal))) in {"sent", "duplicate"}:
             return signalled(verdict, target, tick, signal)
         job_id = yield from find_job(store, target, sender, tasks=False)

@@ -295,6 +295,7 @@ class PostgresStore(Base):
     tenant_of = static(lambda: find_job.tenant_of)
     jobs_between = static(lambda: find_job.jobs_between)
 
+    jobs_of_tenant = static(lambda: access.jobs_of_tenant)
     find = method(lambda: lists.find)
     trends = static(lambda: lists.trends)
     status = method(lambda: lists.status)

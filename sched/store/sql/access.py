@@ -50,3 +50,9 @@ def permitted(sender: Sender | None, job_id: str) -> Steps[bool]:
     runs: Iterable[Any] = yield Query(sa.select(t.run).where(t.run.c.job_id == job_id))
     rights = yield from all_rights()
     return any(covered(rights, sender, row) for row in (*rows, *runs))
+
+
+def jobs_of_tenant(ids: Sequence[str], tenant: str) -> Steps[list[str]]:
+    stored = sa.select(t.job.c.id, t.job.c.tenant).where(t.job.c.id.in_(ids))
+    claimed = sa.select(t.run.c.job_id, t.run.c.tenant).where(t.run.c.job_id.in_(ids))
+    return [job_id for job_id, its in (yield Query(sa.union(stored, claimed))) if its == tenant]

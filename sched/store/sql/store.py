@@ -317,6 +317,7 @@ class SqlStore(Base):
     tenant_of = static(lambda: find_job.tenant_of)
     jobs_between = static(lambda: find_job.jobs_between)
 
+    jobs_of_tenant = static(lambda: access.jobs_of_tenant)
     find = method(lambda: reading.find)
     tenants = static(lambda: reading.tenants)
     rows = method(lambda: reading.rows)

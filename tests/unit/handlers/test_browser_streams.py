@@ -151,3 +151,18 @@ def test_it_needs_only_an_import_of_rota_and_nothing_of_the_console():
     code = "import sys, rota; rota.web.events, rota.web.respond; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-P", "-c", code], text=True).split()
     assert not {"jinja2", "uvicorn", "rota.cli.web"} & {*loaded}
+
+
+@api.get("/own/{job}")
+async def follow_own(job: str, request: Request):
+    return await rota.web.events(app, job, request, tenant=request.headers.get("tenant"))
+
+
+def test_a_tenant_gets_only_its_own_streams(sandbox):
+    own, *others = (ran(sandbox, talks.call(), tenant=tenant) for tenant in ("acme", "globex", None))
+    with TestClient(api, headers={"tenant": "acme"}) as http:
+        assert len(events(http.get(f"/own/{own}"))) == len(WORDS) + 1
+        answers = [http.get(f"/own/{job}") for job in (*others, new_job_id())]
+    assert {(each.status_code, each.text) for each in answers} == {(404, "no job has this id")}
+    with TestClient(api) as http, pytest.raises(UsageError, match="tenant None is not a name"):
+        http.get(f"/own/{own}")  # a visitor without a tenant must not get all tenants

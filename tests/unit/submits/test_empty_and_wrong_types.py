@@ -130,6 +130,7 @@ REQUESTS = {
     "causes": ({}, RunKeywords.__annotations__),
     "last_runs": ({"jobs": []}, ()),
     "history_days": ({}, ()),
+    "for_tenant": ({"tenant": "acme"}, ()),
     "runs": ({}, RunKeywords.__annotations__),
     "dead": ({}, RunKeywords.__annotations__),
     "redrive": ({"queue": "shop"}, Which.__annotations__),

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from rota.sched.model.needs import OPEN, UNKNOWN, BatchMember, Branch, Failure, OpenEdge
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import above, reached
+from rota.sched.store.tenant_store import visible
 from rota.sched.store.transaction import Steps, transaction
 lazy from rota.sched.model.job import ResultType
 lazy from rota.sched.store.protocol import AsyncLink, Store
@@ -229,6 +230,8 @@ def members(
     most = RESULT_PAGE if results else PAGE
     rows = yield from store.member_rows(after, most, results=results)
     rest = (after[0], rows[-1][0], rows[-1][1]) if len(rows) == most else None
+    own = yield from visible(store, (row[1] for row in rows))
+    rows = [row for row in rows if row[1] in own]
     page = [BatchMember.stored(*row[1:]) for row in rows]
     if typed and (ids := [row[1] for row in rows if row[4] is not None]):
         ended = yield from store.rows("history", Filter(jobs=ids, limit=None))

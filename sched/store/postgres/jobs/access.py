@@ -32,6 +32,8 @@ PLACES = (("job", "id"), ("run", "job_id"), ("dead", "job_id"), ("history", "job
 PERMITTED = " union all ".join(
     f"(select 1 from rota.{table} x where x.{column} = %(id)s and {may('x')} limit 1)" for table, column in PLACES
 )
+_TENANT = " union all ".join(f"(select tenant from rota.{table} where {key} = one limit 1)" for table, key in PLACES)
+OF_TENANT = f"select one::text from unnest(%(ids)s::uuid[]) j(one) where ({_TENANT} limit 1) = %(tenant)s"
 
 
 _ALLOWED = may("x", "array['submit']", "x.submitter")
@@ -84,6 +86,10 @@ def unsubmittable(store: Base, jobs: Sequence[tuple[str, str, str, str | None]])
 
 def permitted(sender: Sender | None, job_id: str) -> Steps[bool]:
     return bool((yield Query(PERMITTED, {"id": job_id, **rights_of(sender)})))
+
+
+def jobs_of_tenant(ids: Sequence[str], tenant: str) -> Steps[list[str]]:
+    return [job_id for (job_id,) in (yield Query(OF_TENANT, {"ids": [*ids], "tenant": tenant}))]
 
 
 def rights_of(sender: Sender | None) -> dict[str, Any]:
