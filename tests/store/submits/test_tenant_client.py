@@ -11,7 +11,8 @@ from rota.sched.base.ids import new_job_id
 from rota.sched.client import plans
 from rota.sched.client.base import request
 from rota.sched.model.job import Call
-from rota.workers.simulated import SimulatedWorker, Trusted
+from rota.sched.store.transaction import Query, transaction
+from rota.workers.simulated import SimulatedWorker
 
 from tests.store.steps.test_approvals_in_stores import asks
 from tests.store.steps.test_steps import Shop
@@ -79,7 +80,7 @@ def shop(place):
 
         @shop.app.handler
         def calls(ctx: Context, tenant: str) -> None:
-            ctx.call(Call("dies", {"note": "hush"}, "shop"), tenant=tenant)
+            ctx.call("child", Call("dies", {"note": "hush"}, "shop"), tenant=tenant)
 
         shop.worker, shop.scheduler = SimulatedWorker(shop.client, shop.app, pools=shop.pools), shop.house.join()
         yield shop
@@ -265,20 +266,26 @@ def test_ties_to_other_tenants_reveal_no_job(shop):
 
 
 @on("postgres")
-async def test_the_clients_of_tenants_share_the_connections_of_their_parent(shop):
+def test_the_clients_of_tenants_share_the_connections_of_their_parent(shop):
     own, other = fill(shop, "acme")["acme-ended"], shop.client.submit(CALL, tenant="globex")
-    sessions = (
-        "select pid from pg_stat_activity where datname = current_database() and application_name like '%client%'"
-    )
-    async with AsyncClient(shop.client.store) as client:
-        await client.get(own)
-        before = shop.place.sql(sessions)
-        async with client.for_tenant("acme") as acme:
-            assert await acme.wait(own) == "hush"
-            assert [item.kind async for item in acme.stream(own)] == ["value", "end"]
-            assert {row["tenant"] async for row in acme.jobs()} == {"acme"}
-            with pytest.raises(NotFound):
-                await anext(acme.stream(other))
-        with shop.client.for_tenant("acme") as acme:
-            acme.get(own)
-        assert sorted(shop.place.sql(sessions)) == sorted(before) != []
+
+    def session():
+        return (yield Query("select pg_backend_pid()"))
+
+    async def main():
+        async with AsyncClient(shop.client.store) as client:
+            before = await client.run(transaction()(session)())
+            async with client.for_tenant("acme") as acme:
+                assert await acme.wait(own) == "hush"
+                assert [item.kind async for item in acme.stream(own)] == ["value", "end"]
+                assert {row["tenant"] async for row in acme.jobs()} == {"acme"}
+                with pytest.raises(NotFound):
+                    await anext(acme.stream(other))
+            assert acme._link is client._link
+            assert await client.run(transaction()(session)()) == before
+
+    asyncio.run(main())
+    before = shop.client.run(transaction()(session)())
+    with shop.client.for_tenant("acme") as acme:
+        acme.get(own)
+    assert shop.client.run(transaction()(session)()) == before

@@ -150,6 +150,8 @@ def test_submit_many_accepts_calls_pairs_and_submissions_and_numbers_an_invalid_
 class ScriptedStore:
     """Answers submits from a list, with transactions that run no statements. It records each call."""
 
+    tenant = None
+
     def __init__(self, *answers):
         self.answers = list(answers)
         self.calls = []
