@@ -255,8 +255,7 @@ def new_jobs(
             submissions[item] = n
         else:
             call, when = item if isinstance(item, tuple) and len(item) == 2 else (item, now)
-        if tenant is not None and options.get("tenant") is None:
-            options = {**options, "tenant": tenant}
+        options = {**options, "tenant": tenant} if tenant and options.get("tenant") is None else options
         # Most jobs differ from the one before only in their arguments. They need no other check.
         plain = isinstance(call, Call) and not options and not _carries(call)
         same = (call.handler, call.queue, id(when), current()) if plain else None

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from itertools import batched
 from typing import Any, cast
 
+from rota.sched.store.common.find_job import find_job
 from rota.sched.store.transaction import Steps, Transaction, transaction
 lazy from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
 lazy from rota.sched.model.edits import Cancelled, Change
@@ -114,13 +115,15 @@ class _TenantStore:
         return txn.with_steps(steps)
 
     def redrive(self, which: DeadFilter, how: Redrive) -> Transaction[DeadResult]:
-        return self._taking(self.whole.redrive(replace(which, tenant=self.tenant), how))
+        return self._taking(which, self.whole.redrive(replace(which, tenant=self.tenant), how))
 
     def discard(self, which: DeadFilter, why: str) -> Transaction[DeadResult]:
-        return self._taking(self.whole.discard(replace(which, tenant=self.tenant), why))
+        return self._taking(which, self.whole.discard(replace(which, tenant=self.tenant), why))
 
-    def _taking(self, txn: Transaction[DeadResult]) -> Transaction[DeadResult]:
+    def _taking(self, which: DeadFilter, txn: Transaction[DeadResult]) -> Transaction[DeadResult]:
         def steps() -> Steps[DeadResult]:
+            if which.job is not None:  # the filter would only select nothing, which shows that the job exists
+                yield from find_job(self.whole, which.job, tenant=self.tenant)
             done = yield from txn.steps()
             left = [key for key in done.left if done.kinds.get(key) != "no_job"]  # these have the user's own text
             own = yield from self._visible(key.job_id for key in (*done.children, *done.discarded, *left))

@@ -238,7 +238,7 @@ def _begin(store: Store, which: DeadFilter, batch: DeadResult) -> Steps[DeadFilt
     The returned filter skips the runs that die from now on, or else a redrive of failing runs might never end.
     """
     if which.job is not None:
-        which = replace(which, job=(yield from find_job(store, which.job, which.sender, tenant=which.tenant)))
+        which = replace(which, job=(yield from find_job(store, which.job, which.sender)))
     now, batch.total = yield from store.count_dead(which)
     yield from _check_names(store, which, known=batch.total > 0)
     return replace(which, until=min(which.until or now, now))
