@@ -56,6 +56,7 @@ BY_TARGET = {
 }
 """Requests that name a job. The first word is the method."""
 WHOLE_STORE = {"apply", "handler_figures", "history_days", "pause_queue", "resume_queue", "run", "status"}
+WHOLE_STORE |= {"limits", "pause_limit", "resume_limit", "set_limit", "unset_limit"}
 NO_REQUESTS = {"brief", "close", "for_tenant", "open"}
 
 
@@ -211,6 +212,8 @@ def test_a_callers_transaction_has_the_same_boundary(shop):
         lambda job, **on: acme.update(job, timeout="1m", **on),
         lambda job, **on: acme.signal(job, "go", **on),
         lambda job, **on: acme.submit(CALL, needs=[job], **on),
+        acme.pause,
+        acme.resume,
         acme.cancel,
     ]
     for ask in asks:
