@@ -12,11 +12,11 @@ from rota.sched.base.errors import UsageError
 lazy from rota.sched.model.job import NewJob
 
 THROUGH_THE_STORE = frozenset({
-    "approvals", "approve", "backfill", "cancel", "causes", "dead", "deny", "discard", "explain", "get", "jobs", "last_runs",
-    "members", "next_ticks", "pause", "redrive", "resume", "retry", "schedules", "signal", "submit_many", "trigger", "update",
-    "wait",
+    "approvals", "approve", "backfill", "cancel", "causes", "dead", "deny", "discard", "ended_schedules", "explain", "get",
+    "jobs", "last_runs", "members", "next_ticks", "pause", "redrive", "resume", "retry", "schedules", "signal", "submit_many",
+    "trigger", "update", "wait",
 })  # fmt: skip
-WITH_KEYWORD = frozenset({"runs", "submit"})
+WITH_KEYWORD = frozenset({"runs", "submit", "timeline"})
 """The requests that get the client's tenant as their keyword `tenant`."""
 
 

@@ -96,13 +96,9 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bo
     """Stores jobs. `borrowed` means that the transaction is the caller's, in MariaDB or MySQL (see `gap_locks.py`)."""
     now = yield from store.now()
     answers: dict[int, JobRef | Refused] = dict((yield from refusals(store, jobs)))
-    (keys, guards), named = (yield from _known_keys(jobs, now)), (yield from _named(jobs).steps())
-    if borrowed and any(job.name and (job.name, job.tenant) not in named for job in jobs):
-        named |= apart(store, _named(jobs)) or {}
-    with_tenant = {name: tenant is not None for name, tenant in named}  # by name, or by the id of a guard
+    keys, guards = yield from _known_keys(jobs, now)
+    named, with_tenant = yield from _known_names(store, jobs, borrowed=borrowed)
     with_tenant |= yield from _used_with_tenant(jobs, keys, guards, now)
-    for job in filter(_upserts, jobs):  # an upsert has found its name free
-        named.pop((job.name, job.tenant), None)
     # In a caller's transaction, skip the search for ids that are already stored: a caller submits each id only once.
     # Under SERIALIZABLE, the search would lock the gap in which all new jobs arrive.
     ids = set() if borrowed else (yield from _stored(jobs, repeated=repeated))
@@ -136,6 +132,17 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bo
         yield Query(sa.insert(t.job), new)
     yield from _remember(jobs, {row["id"] for row in new}, guards, now)
     return [answers[n] for n in range(len(jobs))]
+
+
+def _known_names(store: Base, jobs: Sequence[NewJob], *, borrowed: bool) -> Steps[tuple[dict[Any, Any], dict[Any, bool]]]:
+    """The result of `_named`, and for each name in use, whether its jobs have a tenant."""
+    named = yield from _named(jobs).steps()
+    if borrowed and any(job.name and (job.name, job.tenant) not in named for job in jobs):
+        named |= apart(store, _named(jobs)) or {}
+    with_tenant = {name: tenant is not None for name, tenant in named}
+    for job in filter(_upserts, jobs):  # an upsert has found its name free
+        named.pop((job.name, job.tenant), None)
+    return named, with_tenant
 
 
 def _known_keys(jobs: Sequence[NewJob], now: str) -> Steps[tuple[dict[str, Any], set[str]]]:

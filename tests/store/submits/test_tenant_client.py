@@ -14,11 +14,13 @@ from rota.sched.model.job import Call
 from rota.sched.store.transaction import Query, transaction
 from rota.workers.simulated import SimulatedWorker
 
+from tests.schedule import repeat
 from tests.store.steps.test_approvals_in_stores import asks
 from tests.store.steps.test_steps import Shop
 from tests.store.stores import on, on_every_store
 
 CALL, LATER = Call("ends", {"note": "hush"}, "shop"), after("1h")
+on_each_kind = on("postgres", "sqlite", repeat("mariadb"))
 
 BY_TARGET = {
     "approvals": lambda client, job: client.approvals(job=job),
@@ -32,6 +34,7 @@ BY_TARGET = {
     "deny": lambda client, job: client.deny(job, "a2"),
     "discard": lambda client, job: client.discard(job),
     "discard filter": lambda client, job: client.discard(job=job),
+    "ended_schedules": lambda client, job: client.ended_schedules(job=job),
     "explain": lambda client, job: client.explain(job),
     "get": lambda client, job: client.get(job),
     "jobs": lambda client, job: client.jobs(job=job),
@@ -50,6 +53,7 @@ BY_TARGET = {
     "stream": lambda client, job: client.stream(job, follow=False),
     "submit": lambda client, job: client.submit(CALL, needs=[job]),
     "submit_many": lambda client, job: client.submit_many([Submission(CALL, needs=[Submission(CALL, needs=[job])])]),
+    "timeline": lambda client, job: client.timeline(job=job),
     "trigger": lambda client, job: client.trigger(job),
     "update": lambda client, job: client.update(job, timeout="1m"),
     "wait": lambda client, job: client.wait(job, 0),
@@ -144,7 +148,7 @@ def test_the_whole_store_and_a_request_that_nobody_has_classified_are_refused(sh
             asyncio.run(getattr(AsyncClient(shop.client.store).for_tenant("acme"), name)(None))
 
 
-@on_every_store
+@on_each_kind
 def test_each_request_takes_the_job_of_another_tenant_for_an_unknown_one(shop):
     theirs, nobodys, acme = fill(shop, "globex"), fill(shop, None), shop.client.for_tenant("acme")
     before = [shop.client.get(job) for job in (*theirs.values(), *nobodys.values())]
@@ -160,7 +164,7 @@ def test_each_request_takes_the_job_of_another_tenant_for_an_unknown_one(shop):
     assert [*shop.client.jobs(tenant="acme")] == []
 
 
-@on_every_store
+@on_each_kind
 def test_a_tenant_reaches_its_own_jobs(shop):
     own, acme = fill(shop, "acme"), shop.client.for_tenant("acme")
     for name in ("approvals", "causes", "dead", "get", "jobs", "last_runs", "members", "next_ticks", "runs", "stream"):
@@ -181,13 +185,14 @@ def test_a_tenant_reaches_its_own_jobs(shop):
     assert acme.cancel("acme-hourly").job
 
 
-@on_every_store
+@on_each_kind
 def test_filters_select_only_the_tenants_jobs(shop):
     others = [*fill(shop, "globex").values(), *fill(shop, None).values()]
     own, acme = fill(shop, "acme"), shop.client.for_tenant("acme")
     before, day = [*map(shop.client.get, others)], datetime.fromisoformat(acme.get("acme-ended").history[0]["ended_at"])
     lists = [acme.jobs(), acme.schedules(), acme.runs(), acme.dead(), acme.runs(history=True, limit=1)]
     lists += [acme.runs(day=day.astimezone(UTC).date()), acme.jobs(tenant="acme", limit=1), acme.dead(tenant=None)]
+    lists += [acme.timeline().runs]
     assert [{row["tenant"] for row in rows} for rows in lists] == [{"acme"}] * len(lists)
     assert [cause["runs"] for cause in acme.causes()] == [1]
     assert {approval.job_id for approval in acme.approvals()} == {own["acme-asking"]}
@@ -202,6 +207,18 @@ def test_filters_select_only_the_tenants_jobs(shop):
     for method in (acme.cancel, acme.redrive, acme.discard):  # the client's tenant is no reason to select all
         with pytest.raises(UsageError, match="selected"):
             method()
+
+
+@on_each_kind
+def test_tenants_share_a_name_and_each_client_finds_its_own(shop):
+    clients = [shop.client.for_tenant(tenant) for tenant in ("acme", "globex")]
+    jobs = [client.submit(CALL, every("1h"), name="payroll", on_conflict="replace").id for client in clients]
+    assert [client.trigger("payroll").key.job_id for client in clients] == jobs
+    assert [client.cancel("payroll").job for client in clients] == [True, True]
+    assert [[row["job_id"] for row in client.ended_schedules()] for client in clients] == [[job] for job in jobs]
+    assert [client.get("payroll").id for client in clients] == jobs
+    with pytest.raises(NotFound, match="give a full id"):
+        shop.client.for_tenant("initech").get("payroll")
 
 
 @on_every_store

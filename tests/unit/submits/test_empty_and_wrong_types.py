@@ -138,6 +138,8 @@ REQUESTS = {
     "last_runs": ({"jobs": []}, ()),
     "history_days": ({}, ()),
     "for_tenant": ({"tenant": "acme"}, ()),
+    "timeline": ({"tenant": "acme"}, ()),
+    "ended_schedules": ({}, ()),
     "runs": ({}, RunKeywords.__annotations__),
     "dead": ({}, RunKeywords.__annotations__),
     "redrive": ({"queue": "shop"}, Which.__annotations__),
