@@ -225,7 +225,8 @@ def _resolved(store: Store, which: DeadFilter, batch: DeadResult) -> Steps[list[
     found = []
     for key in which.keys[: which.portion]:
         try:
-            found.append(RunKey((yield from find_job(store, key.job_id, which.sender)), key.scheduled_for))
+            job_id = yield from find_job(store, key.job_id, which.sender, tenant=which.tenant)
+            found.append(RunKey(job_id, key.scheduled_for))
         except Refused as error:
             leave(batch, [key], refusal("no_job", error=str(error)))
     return list(dict.fromkeys(found))

@@ -137,6 +137,7 @@ REQUESTS = {
     "causes": ({}, RunKeywords.__annotations__),
     "last_runs": ({"jobs": []}, ()),
     "history_days": ({}, ()),
+    "for_tenant": ({"tenant": "acme"}, ()),
     "timeline": ({"tenant": "acme"}, ()),
     "ended_schedules": ({}, ()),
     "runs": ({}, RunKeywords.__annotations__),
