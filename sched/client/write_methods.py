@@ -102,7 +102,8 @@ class WriteMethods(Base):
             name: a unique name for a schedule. While the schedule exists, a submit with its current definition returns it.
                 Any other raises Conflict, unless `on_conflict` is "replace".
             queue: the queue of the job. Default: the handler's.
-            tenant: the tenant that the job belongs to. You can filter jobs and restrict access by tenant.
+            tenant: the tenant that the job belongs to. Each tenant has its own job keys and names. A key or name that is in
+                use with a tenant raises Conflict without one, and the reverse.
             retry: a `Retry`, or some of its numbers, such as `{"attempts": 3}`. The handler's other numbers still apply.
             timeout: the time limit of each attempt. Overrides the handler's.
             expires: the time after the run's due time within which each attempt has to start. Otherwise the run expires. The limit
@@ -138,7 +139,8 @@ class WriteMethods(Base):
             items: calls, (call, when) tuples, or `Submission` objects for jobs with options.
             connection: stores all jobs or none in a transaction of yours, as for `submit`.
         """
-        return (yield from plans.submitting(self.store, requests.new_jobs(items), connection))
+        jobs = requests.new_jobs(items, tenant=self.store.tenant)
+        return (yield from plans.submitting(self.store, jobs, connection))
 
     @request
     def cancel(  # noqa: PLR0913 - the fields of the request

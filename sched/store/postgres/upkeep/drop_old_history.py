@@ -34,7 +34,9 @@ _ENDED_LATELY = f"""coalesce((select true from rota.history h
 _ITS_RUN = f"job_id = k.job_id and k.scope = concat('{OF_RUN}', job_id, '@', {tick('scheduled_for')}) limit 1"
 FORGET_KEYS = f"""
 with old as materialized (
-  select ctid as place, case when not starts_with(k.scope, '{OF_RUN}') then {_NEEDED} or {_ENDED_LATELY}
+  select ctid as place, case when k.job_id is null then coalesce((
+      select true from rota.key o where o.scope = k.scope and o.key = k.key and o.tenant > '' limit 1), false)
+    when not starts_with(k.scope, '{OF_RUN}') then {_NEEDED} or {_ENDED_LATELY}
     else coalesce((select true from rota.run where {_ITS_RUN}), (select true from rota.dead where {_ITS_RUN}), false) end as needed
   from rota.key k where until < (select clock_timestamp() - interval '{KEY_RECHECK_SECONDS} s')
   order by until limit %s for update of k skip locked
@@ -65,6 +67,16 @@ FORGET_WITH_JOBS = [
         ("former_name", "until < clock_timestamp() and "),
     )
 ] + [FORGET_ENDED]
+
+# Most schedules that have ended within `keep` still have history, so they are not checked.
+FORGET_SCHEDULES = """
+delete from rota.ended_schedule where ctid = any(array(
+  select ctid from rota.ended_schedule k where ended_at < now() - make_interval(secs => %s) and (
+    select true from rota.run where job_id = k.job_id
+    union all select true from rota.dead where job_id = k.job_id
+    union all select true from rota.history where job_id = k.job_id limit 1) is null
+  for update skip locked))
+"""
 
 STALE = f"select {DAY} from {TABLES} and {ATTACHED} and {older_than('%s')} order by 1"
 DETACHED = f"select 1 from {TABLES} and {DAY} = %s and not {ATTACHED}"
@@ -104,8 +116,14 @@ async def drop_history(store: Store, link: AsyncLink, keep: float, *, unset: boo
         else:
             lines.append(f"history: day {day} should be dropped, but is still there: {reason}")
             why[day] = reason
+    await link.run(_forget_schedules(keep))
     await link.run(_note(keep, why, unset=unset))
     return lines
+
+
+@transaction()
+def _forget_schedules(keep: float) -> Steps[None]:
+    yield Query(FORGET_SCHEDULES, [keep])
 
 
 async def _drop(link: AsyncLink, day: str) -> str | None:
