@@ -711,5 +711,8 @@ class Statements(Protocol):
     def query(self, sql: str, **params: Any) -> Query:
         """A statement in the SQL that all stores share. Parameters are written `:name`. A list or tuple follows `in`, and is not empty."""
 
+    def drop_guards(self, keys: Sequence[Sequence[Any]]) -> Steps[None]:
+        """Deletes the guards of these deleted rows of the table `key`, if they have the text of a key that no tenant uses any more."""
+
     def unname_messages(self, tenant: str, most: int) -> Steps[bool]:
         """Removes a tenant's name from up to `most` messages, if the store is also the broker. Returns whether it has found any."""

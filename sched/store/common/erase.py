@@ -201,6 +201,8 @@ class Erasure:
         by_key = f"{key[0]} in :firsts" + (f" and ({', '.join(key)}) in :keys" if key[1:] else "")
         params = {"firsts": [*{each[0] for each in keys}], "values": rows.values} | ({"keys": keys} if key[1:] else {})
         yield self._store.query(f"delete from {rows.table.name} where {by_key} and {rows.condition}", **params)
+        if rows.table is self._tables["key"]:
+            yield from self._store.drop_guards(keys)
 
     @transaction()
     def finish(self) -> Steps[bool]:

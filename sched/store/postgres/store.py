@@ -495,6 +495,7 @@ class PostgresStore(Base):
 
     tables = static(lambda: erase.tables)
     query = static(lambda: erase.query)
+    drop_guards = static(lambda: erase.drop_guards)
     unname_messages = static(lambda: erase.unname_messages)
 
     keep_house = method(lambda: housekeeping.keep_house)

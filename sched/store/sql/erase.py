@@ -1,5 +1,6 @@
 """The part of an erase that only the SQL store needs (`sched/store/common/erase.py`)."""
 
+from collections.abc import Sequence
 from typing import Any
 
 import sqlalchemy as sa
@@ -19,6 +20,10 @@ def tables() -> Steps[dict[str, Table]]:
 def query(sql: str, **params: Any) -> Query:
     bound = (sa.bindparam(name, value, expanding=isinstance(value, list | tuple)) for name, value in params.items())
     return Query(sa.text(sql).bindparams(*bound))
+
+
+def drop_guards(keys: Sequence[Sequence[Any]]) -> Steps[None]:  # noqa: ARG001 - a guard is only a hash, and expires
+    yield from ()
 
 
 def unname_messages(tenant: str, most: int) -> Steps[bool]:  # noqa: ARG001 - this store is never the broker

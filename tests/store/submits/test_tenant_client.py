@@ -59,7 +59,7 @@ BY_TARGET = {
     "wait": lambda client, job: client.wait(job, 0),
 }
 """Requests that name a job. The first word is the method."""
-WHOLE_STORE = {"apply", "handler_figures", "history_days", "pause_queue", "resume_queue", "run", "status"}
+WHOLE_STORE = {"apply", "erase", "handler_figures", "history_days", "pause_queue", "resume_queue", "run", "status"}
 WHOLE_STORE |= {"limits", "pause_limit", "resume_limit", "set_limit", "unset_limit"}
 NO_REQUESTS = {"brief", "close", "for_tenant", "open"}
 

@@ -9,6 +9,7 @@ import sqlalchemy as sa
 from rota import (
     AsyncClient,
     CancelledRun,
+    Conflict,
     Context,
     DeadRun,
     Each,
@@ -104,7 +105,7 @@ def fill(shop, do, tenant, data):
 
     flow = submit("all", key=f"flow-{data}", meta={"of": data})
     submit("die", order_key=f"line-{data}", key=f"dead-{data}")
-    submit("succeed", order_key=f"line-{data}")
+    submit("succeed", order_key=f"line-{data}", key="of-both")
     submit("succeed", needs=[do.call("succeed", data), submit("succeed", after("9d"))])
     settle(shop)
     assert client.get(flow).state == "sleeping"
@@ -173,6 +174,8 @@ def test_an_erase_leaves_nothing_of_a_tenant_and_all_of_the_others(shop, do, mon
     assert (settle(shop), shop.calls) == ([], [])
     assert shop.client.erase(tenant="acme").nothing
 
+    with pytest.raises(Conflict, match="in use with a tenant"):
+        shop.client.submit(do.call("succeed"), key="of-both")
     again = shop.client.submit(do.call("succeed"), tenant="acme", key="flow-secret", order_key="line-secret")
     assert (again.duplicate, settle(shop)) == (False, ["succeeded"])
 
@@ -183,7 +186,10 @@ def test_an_erase_can_be_repeated_after_a_kill_at_any_commit(shop, do, monkeypat
 
     def run_until_a_change(txn):
         answer = run(txn)
-        if not txn.reads and (step := (txn.name, repr(answer), re.sub(r"id='[^']*'", "", repr(txn.steps.args[1:])))) not in seen:
+        if (
+            not txn.reads
+            and (step := (txn.name, repr(answer), re.sub(r"id='[^']*'", "", repr(txn.steps.args[1:])))) not in seen
+        ):
             seen.add(step)
             raise KeyboardInterrupt
         return answer
@@ -237,7 +243,7 @@ def test_the_jobs_of_others_go_on_without_those_of_the_tenant(shop, do):
     jobs = (behind, member.job_id, lenient, *strict)
     assert [shop.client.get(job).state for job in jobs] == [*["succeeded"] * 3, "cancelled", "cancelled", "succeeded"]
     members = [*shop.client.members(lenient)]
-    assert [each.state for each in members] == ["succeeded", "dead", "cancelled"]
+    assert [each.state for each in members] in [["succeeded", gone, "cancelled"] for gone in ("dead", "unknown")]
     with pytest.raises(ResultLost, match="has succeeded, but Rota has erased the data of its tenant"):
         _ = members[0].result
     assert_erased(shop.place, [])

@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections.abc import Sequence
 from typing import Any
 
 from rota.sched.store.table_names import POSTGRES, Table
@@ -15,6 +16,13 @@ select c.relname::text,
 from pg_class c where c.relnamespace = 'rota'::regnamespace and c.relname::text = any(%s::text[])
 """
 _WITHOUT_PRIMARY_KEY = {"history": ("job_id", "ended_at")}
+
+# A submit that has locked a guard is about to use its key. DROP_GUARDS runs after the lock, so it sees the keys of earlier submits.
+_GUARDS = "tenant = '' and job_id is null and (scope, key) in (select * from unnest(%s::text[], %s::text[]))"
+LOCK_GUARDS = f"select scope, key from rota.key where {_GUARDS} for update skip locked"
+DROP_GUARDS = f"""
+delete from rota.key g where {_GUARDS} and not exists (select from rota.key k where k.scope = g.scope and k.key = g.key and k.tenant > '')
+"""
 
 # A work message has the tenant only for people (sched/broker/work.py). It has to stay, because it may bundle the runs of others.
 UNNAME = """
@@ -47,6 +55,11 @@ def query(sql: str, **params: Any) -> Query:
         return "%s"
 
     return Query(re.sub(r":(\w+)", lambda found: bound(params[found[1]]), sql), values)
+
+
+def drop_guards(keys: Sequence[Sequence[Any]]) -> Steps[None]:
+    if free := (yield Query(LOCK_GUARDS, [[each[0] for each in keys], [each[1] for each in keys]])):
+        yield Query(DROP_GUARDS, [[*column] for column in zip(*free, strict=True)])
 
 
 def unname_messages(tenant: str, most: int) -> Steps[bool]:
