@@ -26,7 +26,8 @@ lazy from rota.sched.store.common.limits.renew_gates import Progress
 lazy from rota.sched.store.common.needs.waiters import Counted
 lazy from rota.sched.store.common.needs.waiters import Place as EdgeKey
 lazy from rota.sched.store.common.overdue import Expecting
-lazy from rota.sched.store.transaction import Steps, Transaction
+lazy from rota.sched.store.table_names import Table
+lazy from rota.sched.store.transaction import Query, Steps, Transaction
 lazy from rota.sched.store.views import Filter, Row, RowKind
 
 
@@ -120,6 +121,9 @@ class Statements(Protocol):
 
     def tenant_of(self, job_id: str) -> Steps[str | None]:
         """The tenant of a job, also of one that has ended. None if it has none, or if the job is unknown."""
+
+    def jobs_of_tenant(self, ids: Sequence[str], tenant: str) -> Steps[Sequence[str]]:
+        """The ids among these whose jobs belong to a tenant, also if they have ended."""
 
     def permitted(self, sender: Sender | None, job_id: str) -> Steps[bool]:
         """Whether the sender has the required rights on a job or on any of its remaining runs."""
@@ -698,3 +702,17 @@ class Statements(Protocol):
 
     def revive_signals(self, ids: Sequence[str]) -> Steps[None]:
         """Lets the unread start signals of these redriven jobs follow their keys again."""
+
+    # Erases a tenant (`common/erase.py`).
+
+    def tables(self) -> Steps[dict[str, Table]]:
+        """The store's own tables, by their names without the prefix."""
+
+    def query(self, sql: str, **params: Any) -> Query:
+        """A statement in the SQL that all stores share. Parameters are written `:name`. A list or tuple follows `in`, and is not empty."""
+
+    def drop_guards(self, keys: Sequence[Sequence[Any]]) -> Steps[None]:
+        """Deletes the guards of these deleted rows of the table `key`, if they have the text of a key that no tenant uses any more."""
+
+    def unname_messages(self, tenant: str, most: int) -> Steps[bool]:
+        """Removes a tenant's name from up to `most` messages, if the store is also the broker. Returns whether it has found any."""

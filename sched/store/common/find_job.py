@@ -49,6 +49,7 @@ def find_job(  # noqa: PLR0913 - who looks, and where
     tenant: only the jobs of this tenant count.
     prefer: the job of this tenant wins over those of others. By default, it is the tenant of the calling handler.
     """
+    tenant = store.tenant or tenant
     if sender is not None:
         return (yield from _find_for(store, text, sender, prefer))
     own = tenant or prefer or ((inherited := INHERITANCE.get()) and inherited.tenant)

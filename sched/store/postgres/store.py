@@ -48,6 +48,7 @@ lazy from rota.sched.store.postgres.jobs import (
     changes,
     claim,
     earlier,
+    erase,
     find_job,
     fire_schedules,
     handlers,
@@ -306,6 +307,7 @@ class PostgresStore(Base):
     tenant_of = static(lambda: find_job.tenant_of)
     jobs_between = static(lambda: find_job.jobs_between)
 
+    jobs_of_tenant = static(lambda: access.jobs_of_tenant)
     find = method(lambda: lists.find)
     trends = static(lambda: lists.trends)
     status = method(lambda: lists.status)
@@ -490,6 +492,11 @@ class PostgresStore(Base):
     expecting = static(lambda: overdue.expecting)
     write_expected = static(lambda: overdue.write_expected)
     add_overdue_events = static(lambda: overdue.add_overdue_events)
+
+    tables = static(lambda: erase.tables)
+    query = static(lambda: erase.query)
+    drop_guards = static(lambda: erase.drop_guards)
+    unname_messages = static(lambda: erase.unname_messages)
 
     keep_house = method(lambda: housekeeping.keep_house)
 

@@ -54,6 +54,7 @@ lazy from rota.sched.store.sql import (
     begin_and_end,
     changes,
     claim,
+    erase,
     events,
     find_job,
     fire_schedules,
@@ -324,6 +325,7 @@ class SqlStore(Base):
     tenant_of = static(lambda: find_job.tenant_of)
     jobs_between = static(lambda: find_job.jobs_between)
 
+    jobs_of_tenant = static(lambda: access.jobs_of_tenant)
     find = method(lambda: reading.find)
     tenants = static(lambda: reading.tenants)
     rows = method(lambda: reading.rows)
@@ -500,6 +502,11 @@ class SqlStore(Base):
     expecting = static(lambda: overdue.expecting)
     write_expected = static(lambda: overdue.write_expected)
     add_overdue_events = method(lambda: overdue.add_overdue_events)
+
+    tables = static(lambda: erase.tables)
+    query = static(lambda: erase.query)
+    drop_guards = static(lambda: erase.drop_guards)
+    unname_messages = static(lambda: erase.unname_messages)
 
     keep_house = method(lambda: housekeeping.keep_house)
 

@@ -137,12 +137,14 @@ REQUESTS = {
     "causes": ({}, RunKeywords.__annotations__),
     "last_runs": ({"jobs": []}, ()),
     "history_days": ({}, ()),
+    "for_tenant": ({"tenant": "acme"}, ()),
     "timeline": ({"tenant": "acme"}, ()),
     "ended_schedules": ({}, ()),
     "runs": ({}, RunKeywords.__annotations__),
     "dead": ({}, RunKeywords.__annotations__),
     "redrive": ({"queue": "shop"}, Which.__annotations__),
     "discard": ({"queue": "shop"}, Which.__annotations__),
+    "erase": ({"tenant": "nobody"}, ()),
 }
 
 
