@@ -91,7 +91,7 @@ def test_a_schedule_is_declared_by_keywords_or_by_position():
 async def test_mocks_of_the_async_client_can_be_awaited():
     assert not inspect.iscoroutinefunction(AsyncClient.for_tenant)
     methods = [name for name, _ in inspect.getmembers(Client, inspect.isfunction) if not name.startswith("_")]
-    lists = ["approvals", "causes", "dead", "jobs", "members", "runs", "schedules", "stream"]  # for `async for`
+    lists = ["approvals", "causes", "dead", "ended_schedules", "jobs", "members", "runs", "schedules", "stream"]
     methods.remove("for_tenant")
     assert [name for name in methods if not inspect.iscoroutinefunction(getattr(AsyncClient, name))] == lists
     assert [name for name in methods if inspect.iscoroutinefunction(getattr(Client, name))] == []
