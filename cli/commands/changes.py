@@ -41,7 +41,7 @@ PAUSE = {
     ),
     "queue": repeated("A whole queue, including jobs that are submitted later. Repeatable.", "QUEUE"),
     "handler": text("All current jobs of a handler.", "HANDLER"),
-    "tenant": text("All current jobs of a tenant. With --handler, those that have both.", "TENANT"),
+    "tenant": text("All current jobs of a tenant. With --handler, those that have both. With an ID, only that job.", "TENANT"),
 }
 _STILL_RUNNING = "{} still running (--running stops them), and no further attempt begins"
 
