@@ -66,10 +66,8 @@ def submit_with_needs(world: World, dice: Dice) -> None:
 
 @step(2, since=DEPTH)
 def submit_graph(world: World, dice: Dice) -> None:
-    """Submits a graph of up to four levels in one request. It has a tenant of its own, or a key that other steps share."""
-    model, number, drafts = world.model, next(world.model.numbers), []
-    levels, key = dice.randint(2, 3), dice.choice([None, *(key for key in "ab" if key not in model.holders)])
-    tenant = None if key else f"graph{number}"
+    """Submits a graph of up to four levels in one request. It has a tenant of its own."""
+    model, tenant, drafts = world.model, f"graph{next(world.model.numbers)}", []
 
     def node(depth: int, **more: Any) -> tuple[Job, Submission]:
         job, call = draft(world, dice, tenant=tenant, **more)
@@ -81,7 +79,7 @@ def submit_graph(world: World, dice: Dice) -> None:
         options |= job.order
         return job, Submission(call, after(timedelta(microseconds=len(drafts))), tenant=tenant, key=job.key, **options)
 
-    top, request = node(levels, key=key)
+    top, request = node(dice.randint(2, 3), key=dice.choice([None, *(key for key in "ab" if key not in model.holders)]))
     world.say(
         f"submit {', '.join(f'{job} {job.args} {job.regardless=} needs {[*map(str, job.needs)]}' for job in drafts)}"
     )

@@ -89,15 +89,15 @@ def submit_with_key(world: World, dice: Dice) -> None:
 
 def submit_under_key(world: World, dice: Dice, key: str, modes: tuple[str, ...]) -> None:
     """Submits under a key that another job may have. Sometimes it does so in a transaction, which may roll back."""
-    (job, call), later = draft(world, dice, key=key), delay(dice)
+    other = world.model.holders.get(key)
+    (job, call), later = draft(world, dice, key=key, tenant=other and other.tenant), delay(dice)
     mode = dice.choice(modes)
     how = dice.choice(("by itself", "by itself", "and commit", "and roll back"))
-    other = world.model.holders.get(job.key)
     world.say(f"submit {job} {job.args} in {later} with key {job.key} and on_conflict={mode} {how}")
     try:
         with world.place.engine.connect() as connection:
             options = {"key": job.key, "on_conflict": mode, "connection": None if how == "by itself" else connection}
-            ref = world.client.submit(call, after(later), **options, **job.order)
+            ref = world.client.submit(call, after(later), tenant=job.tenant, **options, **job.order)
             if how == "and roll back":
                 return
             connection.commit()
@@ -140,9 +140,9 @@ def _has_its_key(world: World, job: Job) -> bool:
 @step(4, since=DEPTH)
 def keep_after_death(world: World, dice: Dice) -> None:
     other = dice.one(job for job in world.model.holders.values() if job.run().state == "dead")
-    job, call = draft(world, dice, key=other.key, replaces=other.replaces)
+    job, call = draft(world, dice, key=other.key, tenant=other.tenant, replaces=other.replaces)
     world.say(f"submit {job} {job.args} with the key of {other}, which is dead, and on_conflict=keep")
-    note(world, job, world.client.submit(call, key=job.key, on_conflict="keep", **job.order))
+    note(world, job, world.client.submit(call, key=job.key, tenant=job.tenant, on_conflict="keep", **job.order))
     other.kept_out, world.model.holders[job.key] = True, job
 
 
