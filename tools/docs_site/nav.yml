@@ -31,6 +31,7 @@ nav:
           - docs/guides/flask.md
           - docs/guides/agents.md
           - docs/guides/approvals.md
+          - docs/guides/tenants.md
           - docs/guides/anywhere.md
           - docs/guides/layout.md
           - docs/guides/files.md

@@ -162,7 +162,7 @@ def test_a_batch_names_its_members_in_each_state(place):
 def test_a_schedule_offers_the_backfill_of_its_gaps(place):
     house = place.house
     with Client.open(place.url) as client:
-        job, scheduler = client.submit(send(), every("1s"), name="often").id, house.join()
+        job, scheduler = client.submit(send(), every("1s", misfire="run_all"), name="often").id, house.join()
         run, *_ = until(lambda: house.claim(scheduler), "a tick")
     house.change(f"{job}@{run.scheduled_for}", Cancel("overlap=cancel_other", ODD))  # a person's cancel leaves no gap
     shown = page(place.url, "/job", "id=often")
