@@ -16,7 +16,7 @@ THROUGH_THE_STORE = frozenset({
     "jobs", "last_runs", "members", "next_ticks", "pause", "redrive", "resume", "retry", "schedules", "signal", "submit_many",
     "trigger", "update", "wait",
 })  # fmt: skip
-WITH_KEYWORD = frozenset({"runs", "submit", "timeline"})
+WITH_KEYWORD = frozenset({"erase", "runs", "submit", "timeline"})
 """The requests that get the client's tenant as their keyword `tenant`."""
 
 

@@ -601,7 +601,7 @@ class WriteMethods(Base):
         Rota commits in small batches, and keeps the tenant paused until the end. If an erase is interrupted, repeat it.
 
         Args:
-            tenant: the tenant's name.
+            tenant: the tenant's name. A tenant's client can erase only its own tenant.
             timeout: the longest time to wait for the running attempts to stop.
             dry_run: change nothing, and return what the tenant has.
             progress: a function that gets a step and a number: "cancelling" or "deleting" with the jobs and runs of each batch,
@@ -611,4 +611,5 @@ class WriteMethods(Base):
             TimedOut: an attempt has not stopped in time.
             Refused: an app declares a schedule for the tenant, a program keeps submitting jobs for it, or the caller is one of its jobs.
         """
-        return (yield from erasing(self.store, tenant, self.name, timeout=timeout, dry_run=dry_run, progress=progress))
+        store = (self._parent or self).store  # an erase also unties the jobs of other tenants
+        return (yield from erasing(store, tenant, self.name, timeout=timeout, dry_run=dry_run, progress=progress))

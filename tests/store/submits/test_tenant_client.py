@@ -59,9 +59,10 @@ BY_TARGET = {
     "wait": lambda client, job: client.wait(job, 0),
 }
 """Requests that name a job. The first word is the method."""
-WHOLE_STORE = {"apply", "erase", "handler_figures", "history_days", "pause_queue", "resume_queue", "run", "status"}
+WHOLE_STORE = {"apply", "handler_figures", "history_days", "pause_queue", "resume_queue", "run", "status"}
 WHOLE_STORE |= {"limits", "pause_limit", "resume_limit", "set_limit", "unset_limit"}
-NO_REQUESTS = {"brief", "close", "for_tenant", "open"}
+WITH_OWN_TEST = {"close", "erase", "for_tenant"}
+NO_REQUESTS = {"brief", "open"}
 
 
 def ends(ctx: Context, note: str) -> str:
@@ -127,7 +128,7 @@ def tick_of(view):
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
 def test_each_public_method_has_a_case(kind):
     """For a new method, read `sched/client/tenants.py`. Then add it to BY_TARGET, or to WHOLE_STORE."""
-    tested = {name.split()[0] for name in BY_TARGET} | WHOLE_STORE | NO_REQUESTS
+    tested = {name.split()[0] for name in BY_TARGET} | WHOLE_STORE | WITH_OWN_TEST | NO_REQUESTS
     assert {name for name in dir(kind) if not name.startswith("_")} == tested
 
 
@@ -219,6 +220,17 @@ def test_tenants_share_a_name_and_each_client_finds_its_own(shop):
     assert [client.get("payroll").id for client in clients] == jobs
     with pytest.raises(NotFound, match="give a full id"):
         shop.client.for_tenant("initech").get("payroll")
+
+
+@on("sqlite")
+def test_a_tenant_can_erase_only_itself(shop):
+    acme = shop.client.for_tenant("acme")
+    acme.submit(CALL, LATER)
+    other = shop.client.submit(CALL, LATER, tenant="globex")
+    with pytest.raises(UsageError, match="tenant is 'globex', but this client sees only tenant 'acme'"):
+        acme.erase(tenant="globex")
+    assert acme.erase(tenant="acme").jobs == 1
+    assert [job["id"] for job in shop.client.jobs()] == [other.id]
 
 
 @on_every_store
