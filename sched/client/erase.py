@@ -122,6 +122,6 @@ class _Erase:
     def _delete(self, rows: Selection, *, reported: bool = False) -> Plan[None]:
         while keys := (yield self.erasure.keys_of(rows)):
             for some in batched(keys, BATCH, strict=False):
-                yield self.erasure.delete(rows, some)
+                yield self.erasure.delete(rows, some, whole=len(keys) <= BATCH)
                 if reported:
                     self.progress("deleting", len(some))

@@ -3,6 +3,7 @@
 The schema decides what an erase covers. The runs of a tenant have the ids of its jobs. Any other table that has a column
 `tenant` loses the rows of that tenant, and any other table that has a column `job_id` loses the rows of these jobs.
 """
+# ruff: noqa: S608 - only the names of tables and columns are formatted into the SQL
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
@@ -77,7 +78,7 @@ class Erasure:
             other += yield from self._count(each.table.name)
         return Erased(jobs, live, running, dead, max(ended, 0), other)
 
-    @transaction(reads=True)
+    @transaction(pinned=True, reads=True)
     def declared(self) -> Steps[list[tuple[str, str]]]:
         """The app and the name of a schedule that an app declares for the tenant, if there is one."""
         declared = "app is not null and name is not null"
@@ -85,7 +86,7 @@ class Erasure:
             yield from self._of_tenant(f"select app, name from {self._job} where {_OF_TENANT} and {declared} limit 1")
         )
 
-    @transaction(reads=True)
+    @transaction(pinned=True, reads=True)
     def uncancelled(self) -> Steps[list[Target]]:
         """A batch of the jobs and live runs, without the running runs that were asked to stop."""
         jobs = yield from self._of_tenant(f"select id from {self._job} where {_OF_TENANT} limit {BATCH}")
@@ -95,13 +96,13 @@ class Erasure:
         )
         return [*((str(job), None) for (job,) in jobs), *((str(job), _text(tick)) for job, tick in runs)]
 
-    @transaction(reads=True)
+    @transaction(pinned=True, reads=True)
     def running(self) -> Steps[list[str]]:
         """The job of each running run."""
         rows = yield from self._of_tenant(f"select job_id from {self._run} where {_OF_TENANT} and state = 'running'")
         return [str(job) for (job,) in rows]
 
-    @transaction(reads=True)
+    @transaction(pinned=True, reads=True)
     def ended_jobs(self) -> Steps[list[str]]:
         """A batch of the jobs that have dead or ended runs."""
         for table in self._ended:
@@ -125,7 +126,7 @@ class Erasure:
 
     # Deletes.
 
-    @transaction()
+    @transaction(pinned=True)
     def untie(self, jobs: Sequence[str]) -> Steps[list[str] | None]:
         """Lets other jobs go on without these ended ones, and takes back the copies of their results and errors.
 
@@ -189,22 +190,26 @@ class Erasure:
             Selection(each, _OF_TENANT, self._tenant) for each in self._others().values() if "tenant" in each.columns
         ]
 
-    @transaction(reads=True)
+    @transaction(pinned=True, reads=True)
     def keys_of(self, rows: Selection) -> Steps[list[tuple[Any, ...]]]:
         sql = f"select {', '.join(rows.table.key)} from {rows.table.name} where {rows.condition} limit {MOST_KEYS}"
         return [*map(tuple, (yield self._store.query(sql, values=rows.values)))]
 
     @transaction(pinned=True)
-    def delete(self, rows: Selection, keys: Sequence[tuple[Any, ...]]) -> Steps[None]:
-        """Deletes the selected rows that have these keys. Without the first condition, SQLite and MariaDB read the whole table."""
+    def delete(self, rows: Selection, keys: Sequence[tuple[Any, ...]], *, whole: bool) -> Steps[None]:
+        """Deletes the selected rows that have these keys.
+
+        whole: the selection has no other rows. The keys' first column then suffices, which Postgres plans much faster.
+        """
         key = rows.table.key
-        by_key = f"{key[0]} in :firsts" + (f" and ({', '.join(key)}) in :keys" if key[1:] else "")
-        params = {"firsts": [*{each[0] for each in keys}], "values": rows.values} | ({"keys": keys} if key[1:] else {})
-        yield self._store.query(f"delete from {rows.table.name} where {by_key} and {rows.condition}", **params)
+        where, params = f"{key[0]} in :firsts", {"firsts": [*{each[0] for each in keys}], "values": rows.values}
+        if key[1:] and not whole:  # with only this condition, SQLite and MariaDB would read the whole table
+            where, params = f"{where} and ({', '.join(key)}) in :keys", params | {"keys": keys}
+        yield self._store.query(f"delete from {rows.table.name} where {where} and {rows.condition}", **params)
         if rows.table is self._tables["key"]:
             yield from self._store.drop_guards(keys)
 
-    @transaction()
+    @transaction(pinned=True)
     def finish(self) -> Steps[bool]:
         """Deletes the tenant's limits, and so ends its pause. Returns False instead if the tenant still has a job or run."""
         for table in (self._job, self._run, *(each.name for each in self._ended)):  # the order in which a job moves

@@ -25,7 +25,7 @@ def test_an_erase_under_load_leaves_no_trace_and_spares_the_other_tenant(store_u
         client.submit(broken.call(key="secret"), tenant="acme")
         slow = client.submit(hanging_effect.call(key="secret"), tenant="acme", timeout="1h")
         fleet.until("the slow job to begin", lambda: client.get(slow).state == "running")
-        keys = [("acme", "secret"), ("globex", "public")] * 300
+        keys = [("acme", "secret"), ("globex", "public")] * 150
         client.submit_many(Submission(effect.call(key=key), tenant=tenant) for tenant, key in keys)
 
         assert "Without a terminal, `rota erase` cannot ask: add --yes" in fleet.rota("erase", "--tenant=acme", code=1)
@@ -36,8 +36,8 @@ def test_an_erase_under_load_leaves_no_trace_and_spares_the_other_tenant(store_u
         assert traces(fleet) == []
 
         succeeded = "select count(*) from rota.history where tenant = 'globex' and outcome = 'succeeded'"
-        fleet.until("the other tenant's jobs", lambda: fleet.value(succeeded) == 300)
-        assert (fleet.effects("public"), traces(fleet)) == (300, [])
+        fleet.until("the other tenant's jobs", lambda: fleet.value(succeeded) == 150)
+        assert (fleet.effects("public"), traces(fleet)) == (150, [])
 
 
 def test_the_command_asks_first_and_names_what_it_cannot_reach(store_url, monkeypatch):

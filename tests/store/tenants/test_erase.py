@@ -136,6 +136,7 @@ def assert_erased(place, ids):
     assert {table for table, _ in having(place, *ids)} <= {"key", "rota_key"}, "only receipts, which are hashes"
 
 
+@pytest.mark.tier("core")
 @on_two
 def test_an_erase_covers_each_table_or_says_why_not(place):
     """Give a new table a column `tenant` or `job_id`, add a step to the erase, or list the table above."""
@@ -149,11 +150,10 @@ def test_an_erase_covers_each_table_or_says_why_not(place):
     assert left - WITHOUT_DATA_OF_TENANTS - OUT_OF_REACH - WITH_OWN_STEP == set()
 
 
-@pytest.mark.tier("core")
 @on_every_store
 def test_an_erase_leaves_nothing_of_a_tenant_and_all_of_the_others(shop, do, monkeypatch):
     for module in (erase, plan):
-        monkeypatch.setattr(module, "BATCH", 3)
+        monkeypatch.setattr(module, "BATCH", 4)
     others, ids = fill(shop, do, "globex", "public"), fill(shop, do, "acme", "secret")
     before, shop.calls[:] = rows(shop.place), []
     dry = shop.client.erase(tenant="acme", dry_run=True)
@@ -165,7 +165,7 @@ def test_an_erase_leaves_nothing_of_a_tenant_and_all_of_the_others(shop, do, mon
     assert shop.client.erase(tenant="acme", progress=lambda *step: steps.append(step)) == dry
     assert_erased(shop.place, ids)
     assert having(shop.place, *others) == kept
-    assert ({step for step, _ in steps}, max(number for _, number in steps)) == ({"cancelling", "deleting"}, 3)
+    assert ({step for step, _ in steps}, max(number for _, number in steps)) == ({"cancelling", "deleting"}, 4)
     assert [right.tenant for right in shop.house.run(shop.house.store.access()) if right.tenant] == ["globex"]
     limits = shop.house.run(transaction()(shop.house.store.known_limits)())
     assert [each.own["key"] for name, each in limits.items() if name.startswith("key:")] == ["globex"]

@@ -5,6 +5,7 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
+from rota.sched.store.postgres.fragments import quoted
 from rota.sched.store.table_names import POSTGRES, Table
 from rota.sched.store.transaction import Query, Steps, first_value
 
@@ -46,15 +47,22 @@ def tables() -> Steps[dict[str, Table]]:
 
 
 def query(sql: str, **params: Any) -> Query:
+    """Sends a list of single values as the text of one array, whose type Postgres takes from the column."""
     values: list[Any] = []
 
-    def bound(value: Any) -> str:
-        if isinstance(value, list | tuple):
-            return f"({', '.join(map(bound, value))})"
-        values.append(value)
-        return "%s"
+    def bound(found: re.Match[str]) -> str:
+        value = params[found["name"]]
+        if not found["in"]:
+            values.append(value)
+            return "%s"
+        if not isinstance(value[0], tuple):
+            values.append(quoted([*map(str, value)]))
+            return "= any(%s)"
+        values.extend(each for key in value for each in key)
+        row = f"({', '.join(['%s'] * len(value[0]))})"
+        return f"in ({', '.join([row] * len(value))})"
 
-    return Query(re.sub(r":(\w+)", lambda found: bound(params[found[1]]), sql), values)
+    return Query(re.sub(r"(?P<in>in )?:(?P<name>\w+)", bound, sql), values)
 
 
 def drop_guards(keys: Sequence[Sequence[Any]]) -> Steps[None]:
