@@ -134,7 +134,9 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bo
     return [answers[n] for n in range(len(jobs))]
 
 
-def _known_names(store: Base, jobs: Sequence[NewJob], *, borrowed: bool) -> Steps[tuple[dict[Any, Any], dict[Any, bool]]]:
+def _known_names(
+    store: Base, jobs: Sequence[NewJob], *, borrowed: bool
+) -> Steps[tuple[dict[Any, Any], dict[Any, bool]]]:
     """The result of `_named`, and for each name in use, whether its jobs have a tenant."""
     named = yield from _named(jobs).steps()
     if borrowed and any(job.name and (job.name, job.tenant) not in named for job in jobs):
