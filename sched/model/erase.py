@@ -15,7 +15,7 @@ ERASED = "Rota has erased the data of its tenant"
 """The reason that other jobs get instead of the result or the error of an erased job that they need."""
 OUT_OF_REACH = (
     "exports and backups, and the database's own logs and free pages",
-    "messages, events and notices that are already in RabbitMQ, and the results and events of Celery",
+    "messages, events and notices that are already in RabbitMQ, and the results and events of other frameworks",
     "logs, traces and metrics",
     "your own tables, and your code, which may submit or declare jobs again",
     "what jobs without this tenant have received, the names of declared schedules, and limit keys other than the tenant",

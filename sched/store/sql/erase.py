@@ -18,7 +18,9 @@ def tables() -> Steps[dict[str, Table]]:
 
 
 def query(sql: str, **params: Any) -> Query:
-    bound = (sa.bindparam(name, value, expanding=isinstance(value, list | tuple)) for name, value in params.items())
+    bound: list[sa.BindParameter[Any]] = [
+        sa.bindparam(name, value, expanding=isinstance(value, list | tuple)) for name, value in params.items()
+    ]
     return Query(sa.text(sql).bindparams(*bound))
 
 
