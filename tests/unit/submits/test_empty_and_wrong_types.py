@@ -74,7 +74,7 @@ MEANINGFUL = {
     "' '": "reason by Client.name Client.open.name",
     "[]": "exclude items needs last_runs.jobs",
     "{}": "args update.arg set_arg retry meta App.weights exclude last_runs.jobs",
-    "0": "max_redrives wait.timeout jitter grace catchup_window base delay seconds duration",
+    "0": "max_redrives wait.timeout erase.timeout jitter grace catchup_window base delay seconds duration",
     "False": "backfilled regardless release_on_dead prune inherit_tenant",
     "'no'": "reason by name key queue tenant handler error cause target runs job awaits from_step order_key approval",
 }
