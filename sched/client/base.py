@@ -124,7 +124,7 @@ class Base:
         """Returns a client that sees only one tenant, so that a web app can pass on an id from a request.
 
             acme = client.for_tenant("acme")
-            acme.submit(send_invoice.call(invoice_id=7), key="invoice-7")
+            acme.submit(send_invoice.call(invoice_id=7))
 
         Its submits get the tenant. Each of its methods treats the jobs of other tenants, and jobs without a tenant, as unknown.
         It raises UsageError if a request names another tenant, and for the methods that concern the whole store, such as
