@@ -41,7 +41,9 @@ PAUSE = {
     ),
     "queue": repeated("A whole queue, including jobs that are submitted later. Repeatable.", "QUEUE"),
     "handler": text("All current jobs of a handler.", "HANDLER"),
-    "tenant": text("All current jobs of a tenant. With --handler, those that have both. With an ID, only that job.", "TENANT"),
+    "tenant": text(
+        "All current jobs of a tenant. With --handler, those that have both. With an ID, only that job.", "TENANT"
+    ),
 }
 _STILL_RUNNING = "{} still running (--running stops them), and no further attempt begins"
 
