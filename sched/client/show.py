@@ -26,8 +26,8 @@ from rota.sched.store.views import Filter, JobView, Row
 from rota.sched.timing.edit import RULES
 from rota.sched.timing.ticks import next_tick
 lazy from rota.sched.client.plans import Plan
+lazy from rota.sched.store.common.tenant_store import without_others
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.tenant_store import without_others
 lazy from rota.sched.timing.schedule import Schedule
 
 _WITHIN = (600.0, 86_400.0, None)

@@ -12,12 +12,12 @@ DEFERRED = (
     *(f"client.{name}" for name in ("lists", "members", "show", "streams", "tenants", "trends", "wait")),
     "handlers.signature",
     *(f"model.{name}" for name in ("backfill", "dead", "edits", "planning")),
-    *(f"store.{name}" for name in ("tenant_store", "values", "views")),
+    *(f"store.{name}" for name in ("values", "views")),
     *(
         f"store.common.{name}"
         for name in ("changes", "children", "on_conflict", "order", "overdue", "redrive", "start_signals")
     ),
-    "store.common.upsert",
+    *(f"store.common.{name}" for name in ("tenant_store", "upsert")),
     *(f"store.common.limits.{name}" for name in ("declarations", "find_turns", "pauses")),
 )
 """The modules that `load_all` imports.

@@ -314,7 +314,7 @@ class Store(Requests, DeadSet, Working, Membership, Names, Duties, Reading, Feat
     has_lanes: bool
     """Whether the store is a `LaneStore` (lane_store.py). The scheduler then implements `Scheduling` for it."""
     tenant: str | None
-    """None, except in the wrapper for a tenant's client (tenant_store.py)."""
+    """None, except in the wrapper for a tenant's client (common/tenant_store.py)."""
 
     @property
     def masked_url(self) -> str:

@@ -88,7 +88,7 @@ def _search(store: Store, text: str, tenant: str | None, *, tasks: bool) -> Step
                 return {job_id: ""}
     jobs = yield from store.jobs_with_key(text, "", tenant)
     if tasks and len(jobs) == 1:
-        return {(yield from _job_of_task(store, text, *jobs, tenant)): ""}
+        return {(yield from _job_of_task(store, text, next(iter(jobs)), tenant)): ""}
     if not jobs and text.startswith("key:"):
         return (yield from store.jobs_with_key(text.removeprefix("key:"), "", tenant))
     return jobs

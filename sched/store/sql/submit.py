@@ -224,7 +224,7 @@ def _named(jobs: Sequence[NewJob]) -> Steps[dict[tuple[str | None, str | None], 
     """Finds the jobs that could keep new ones from their names, as (job id, request, submitter) by name and tenant."""
     j, named = t.job.c, [job for job in jobs if job.name]
     columns, rows = sa.select(j.name, j.tenant, j.id, j.request, j.submitter), []
-    if names := [job.name for job in named if not job.tenant]:
+    if names := [str(job.name) for job in named if not job.tenant]:
         rows += yield Query(columns.where(j.name.in_(names)))
     if names := sorted({str(job.name) for job in named if job.tenant}):
         rows += yield Query(

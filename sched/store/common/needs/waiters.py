@@ -15,7 +15,7 @@ from typing import NamedTuple
 from rota.sched.model.needs import OPEN, UNKNOWN, BatchMember, Branch, Failure, OpenEdge
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import above, reached
-from rota.sched.store.tenant_store import visible
+from rota.sched.store.common.tenant_store import visible
 from rota.sched.store.transaction import Steps, transaction
 lazy from rota.sched.model.job import ResultType
 lazy from rota.sched.store.protocol import AsyncLink, Store

@@ -132,7 +132,8 @@ def lock_key(job: NewJob) -> Steps[str | None]:
     if job.tenant:  # every submit locks the guard first
         yield from reserve_keys([job])
     values = {"scope": job.scope, "key": job.key, "tenant": job.tenant or "", "id": job.id}
-    return (yield from first_value(LOCK_KEY, values))
+    holder: str | None = yield from first_value(LOCK_KEY, values)
+    return holder
 
 
 def free_key(job: NewJob) -> Steps[None]:
