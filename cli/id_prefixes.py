@@ -9,7 +9,6 @@ from typing import get_args
 import typer
 from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import check_name, id_range, split_run
-from typer.models import ArgumentInfo
 lazy from rota.sched.client.client import Client
 lazy from rota.sched.store.common.find_job import job_by_prefix, job_of_tenant
 
@@ -19,7 +18,8 @@ METAVARS = {"ID", "JOB", "RUN"}
 
 def is_job_argument(annotation: object) -> bool:
     """Whether a command's parameter with this annotation is an argument that names a job or a run."""
-    return any(isinstance(each, ArgumentInfo) and each.metavar in METAVARS for each in get_args(annotation))
+    kind = type(typer.Argument())
+    return any(isinstance(each, kind) and each.metavar in METAVARS for each in get_args(annotation))
 
 
 def of_tenant(client: Client, target: str, tenant: str, change: str | None) -> str:
