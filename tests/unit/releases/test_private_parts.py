@@ -55,6 +55,8 @@ OWN = {
     "_rota_data",
     "_rota_refuse",
     "_rows",
+    "_parent",
+    "_has_streamed",
     "_whole",
     "_with_connection",
 }
