@@ -2,7 +2,8 @@
 
 - buffers: the blocks of Rota's tables and indexes that one call reads, from the cache or the disk. The tenant has 100 rows in
   each table. The others share `--others` rows in `history`, as many in `job`, and a tenth as many in `run` and in `dead`
-- rate: jobs per second with and without a tenant, in turns. A client submits them, and then a scheduler and a worker run them
+- rate: jobs per second with and without a tenant, in turns. A client submits them, and then a scheduler and a worker run them.
+  Last, the client submits as many jobs with job keys
 
     make bench BENCH=tenants
     make bench BENCH="tenants --others 10000,1000000 --jobs 30000 --rounds 5"
@@ -82,20 +83,29 @@ def buffers(others: int, report: Report) -> None:
         report.add("buffers", others=others, **found)
 
 
+def submit(client: Client, jobs: int, *, tenants: bool, keys: bool) -> float:
+    """Return the jobs per second of `submit_many`."""
+    call, begun = noop.call(a=1, b="hello"), time.perf_counter()
+    for some in batched(range(jobs), 1000, strict=False):
+        client.submit_many(
+            Submission(call, tenant=f"tenant-{n % TENANTS}" if tenants else None, key=f"job-{n}" if keys else None)
+            for n in some
+        )
+    return jobs / (time.perf_counter() - begun)
+
+
 def rates(options: argparse.Namespace, *, tenants: bool) -> dict[str, float]:
     """Return the jobs per second of the submit, and from the first claim to the last end."""
     with open_bench(broker=options.broker) as bench, Client.open(bench.store) as client:
         bench.lift_cap(4 * options.jobs)
-        call, begun = noop.call(a=1, b="hello"), time.perf_counter()
-        for some in batched(range(options.jobs), 1000, strict=False):
-            client.submit_many(Submission(call, tenant=f"tenant-{n % TENANTS}" if tenants else None) for n in some)
-        submitted = options.jobs / (time.perf_counter() - begun)
+        submitted = submit(client, options.jobs, tenants=tenants, keys=False)
         bench.db.execute("vacuum analyze rota.job")
         with ExitStack() as members:
             for kind in ("worker", "scheduler"):
                 members.enter_context(bench.member(kind))
             bench.wait_idle()
-        return {"submitted": submitted, "end_to_end": bench.value(RATE)}
+        with_keys = submit(client, options.jobs, tenants=tenants, keys=True)
+        return {"submitted": submitted, "end_to_end": bench.value(RATE), "submitted_with_keys": with_keys}
 
 
 def main() -> None:
@@ -112,7 +122,7 @@ def main() -> None:
     for others in options.others:
         buffers(others, report)
     pairs = [(rates(options, tenants=False), rates(options, tenants=True)) for _ in rounds(options, report)]
-    for phase in ("submitted", "end_to_end"):
+    for phase in pairs[0][0]:
         report.add(
             "rate",
             phase=phase,
