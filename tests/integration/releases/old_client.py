@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import sqlalchemy as sa
 from rota import App, Client, NoRetry, NotMigrated, Retry, after, every
+from rota.sched.base.errors import StoreFault
 from rota.sched.model.limits import PauseLimit, SetLimit
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.workers.simulated import SimulatedWorker
@@ -87,6 +88,10 @@ def write(client):
             request()
         except NotMigrated:
             continue
+        except StoreFault as error:
+            if "ON CONFLICT specification" in str(error):  # the primary key of job keys now has the tenant
+                continue
+            raise
         accepted.append(name)
     return accepted
 
