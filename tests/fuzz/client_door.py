@@ -85,7 +85,8 @@ class ClientDoor:
         }
         for method, options in OPTIONS.items():
             call = partial(getattr(client, method), **OTHERS.get(method, {}))
-            found[f"{method}(first)"] = getattr(client, method) if method in {"redrive", "discard"} else call
+            first = "name" if method.endswith("_limit") else "first"
+            found[f"{method}({first})"] = getattr(client, method) if method in {"redrive", "discard"} else call
             for option in options.split():
                 found[f"{method}({option})"] = partial(_with, call, FIRST.get(method, [MISSING_JOB]), option)
         return found
