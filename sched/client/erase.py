@@ -25,7 +25,7 @@ lazy from rota.sched.model.policy import Duration
 lazy from rota.sched.store.protocol import Store
 
 ROUNDS = 10
-"""How often an erase begins again because the tenant has got new jobs."""
+"""The most rounds of an erase. It starts another round if the tenant has new jobs."""
 POLL = 0.1
 """The seconds between two checks while the erase waits."""
 _PAUSE = "an erase has begun; if it was interrupted, repeat it"

@@ -88,7 +88,7 @@ class Erasure:
 
     @transaction(pinned=True, reads=True)
     def uncancelled(self) -> Steps[list[Target]]:
-        """A batch of the jobs and live runs, without the running runs that were asked to stop."""
+        """The next jobs and live runs to cancel. It omits running runs that are already cancelled."""
         jobs = yield from self._of_tenant(f"select id from {self._job} where {_OF_TENANT} limit {BATCH}")
         runs = yield from self._of_tenant(
             f"select job_id, scheduled_for from {self._run} where {_OF_TENANT} and {self._is_live} "
