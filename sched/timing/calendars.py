@@ -16,11 +16,10 @@ lazy import importlib.metadata
 lazy import json
 lazy from difflib import get_close_matches
 
-lazy import holidays
-lazy from holidays.registry import COUNTRIES, FINANCIAL
-
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.errors import UsageError
+lazy import holidays
+lazy from holidays.registry import COUNTRIES, FINANCIAL
 
 WEEKDAYS = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
 MOST_ENTRIES = 10_000
