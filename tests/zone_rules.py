@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rota.sched.model import planning
-from rota.sched.timing import ticks, zones
+from rota.sched.timing import rules, ticks, zones
 
 if TYPE_CHECKING:
     import pytest
@@ -19,7 +19,8 @@ CACHES = (
     zones.zone_names,
     zones.zone,
     zones._periods,
-    ticks._next_of_cron,
+    ticks._next_of_rule,
+    rules._rules,
     planning._ticks,
 )
 

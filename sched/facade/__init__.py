@@ -85,12 +85,14 @@ lazy from rota.sched.store.views import LimitRow as LimitRow
 lazy from rota.sched.store.views import RunRow as RunRow
 lazy from rota.sched.store.views import Timeline as Timeline
 lazy from rota.sched.store.views import TimelineRow as TimelineRow
+lazy from rota.sched.timing.calendars import Calendar as Calendar
 lazy from rota.sched.timing.schedule import Schedule as Schedule
 lazy from rota.sched.timing.schedule import When as When
 lazy from rota.sched.timing.schedule import after as after
 lazy from rota.sched.timing.schedule import at as at
 lazy from rota.sched.timing.schedule import cron as cron
 lazy from rota.sched.timing.schedule import every as every
+lazy from rota.sched.timing.schedule import rrule as rrule
 lazy from rota.workers.running.log_capture import LogHandler as LogHandler
 
 _submitter.load = lambda: _default

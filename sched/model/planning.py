@@ -9,18 +9,19 @@ job.
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from functools import lru_cache
 from typing import Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.base.errors import RotaError
 from rota.sched.base.stored_words import BY_OVERLAP
-from rota.sched.timing.plan import GRACE, Advance, advance, due_time, skips_late
-from rota.sched.timing.recompute import by_current_rules, corrected, ran_early, zone_mark
+from rota.sched.timing.plan import GRACE, Advance, NewRun, advance, due_time, new_run, skips_late, sum_missed
+from rota.sched.timing.recompute import by_current_rules, corrected, kept_from, ran_early, zone_mark
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import first_tick, jitter_of, next_tick
 from rota.sched.timing.zones import zone_source
+lazy from rota.sched.timing.calendars import Calendar
 
 MOST_WAITING = 100
 """With `overlap="skip"`, at most this many ticks wait for a backfilled run. Further ticks are skipped."""
@@ -35,16 +36,26 @@ def first_due(schedule: Schedule, job_id: str, now: datetime) -> tuple[datetime,
 
 
 @lru_cache(maxsize=8192)
-def _parsed(schedule: str) -> Schedule:
-    """Parses a schedule.
+def _parsed(schedule: str, calendar: Calendar | None = None) -> Schedule:
+    """Parses a schedule, and binds it to its stored calendar.
 
     The cache matters: many jobs share a schedule, and validating it costs more than planning a tick.
     """
-    return Schedule.from_json(json.loads(schedule))
+    parsed = Schedule.from_json(json.loads(schedule))
+    return parsed if calendar is None else parsed.using(calendar)
+
+
+@lru_cache(maxsize=8192)
+def own_calendar(schedule: str | None) -> str | None:
+    """The name of the stored calendar that a stored schedule needs."""
+    try:
+        return _parsed(schedule).own_calendar if schedule and '"calendar"' in schedule else None
+    except Exception:  # noqa: BLE001 - the plan pauses a job whose schedule is broken
+        return None
 
 
 class _Ticks(NamedTuple):
-    """A job's stored tick, the two ticks after it, and the zone mark of `next`.
+    """A job's stored tick, the two ticks after it, and the zone mark of `next`. `run` is the run of the stored tick.
 
     Most jobs share these, so they are cached.
     """
@@ -55,17 +66,18 @@ class _Ticks(NamedTuple):
     later: datetime | None
     mark: str | None
     grace: timedelta
+    run: NewRun
 
 
 @lru_cache(maxsize=8192)
-def _ticks(stored: str, cursor: str) -> _Ticks | None:
+def _ticks(stored: str, cursor: str, calendar: Calendar | None) -> _Ticks | None:
     """Computes the ticks that follow the stored tick, `cursor`. None if that is the last tick."""
-    schedule, at = _parsed(stored), datetime.fromisoformat(cursor)
+    schedule, at = _parsed(stored, calendar), datetime.fromisoformat(cursor)
     if (following := next_tick(schedule, at, at)) is None:
         return None
     later = next_tick(schedule, following, at) if schedule.jitter else None
     grace = timedelta(seconds=GRACE if schedule.grace is None else schedule.grace)
-    return _Ticks(schedule, at, following, later, zone_mark(schedule, following), grace)
+    return _Ticks(schedule, at, following, later, zone_mark(schedule, following), grace, new_run(schedule, at, 0))
 
 
 @lru_cache(maxsize=8192)
@@ -85,6 +97,7 @@ class Due(NamedTuple):
     missed: the ticks that were skipped since its last run. None if there were too many to count.
     zone_data: the zone mark of `cursor`.
     ahead: after the clock was set back, the ticks from `ahead[0]` up to but not including `ahead[1]` have already run.
+    calendar: the stored calendar that `own_calendar` names.
     """
 
     job_id: str
@@ -94,6 +107,7 @@ class Due(NamedTuple):
     missed: int | None
     zone_data: str | None
     ahead: Sequence[datetime] | None
+    calendar: Calendar | None = None
 
 
 class Beside(NamedTuple):
@@ -127,7 +141,7 @@ class Fire(NamedTuple):
     """A tick that becomes a run.
 
     catchup: a later tick is due as well, or the tick is later than the schedule's `grace` allows.
-    missed: the ticks that were skipped since the previous run. None if there were too many to count.
+    missed, nominal: as in `NewRun`.
     waits: the run is held until the earlier runs of its job have ended.
     several: other ticks of its job become runs together with it. The run is then due at its tick, and not at the job's
         stored due time. Held runs start in the order of their due times, and the stored one can lie after later ticks.
@@ -139,6 +153,7 @@ class Fire(NamedTuple):
     missed: int | None
     waits: bool = False
     several: bool = False
+    nominal: date | None = None
 
 
 class Move(NamedTuple):
@@ -202,26 +217,29 @@ class TickPlan:
         Nearly every job takes this path. The misfire and overlap policies have nothing to decide for it, and applying
         them would take ten times as long.
         """
-        ticks = _ticks(due.schedule, due.cursor)
+        ticks = _ticks(due.schedule, due.cursor, due.calendar)
         if ticks is None or due.ahead or (due.left is not None and due.left <= 1):
             return False
-        schedule, at, following, later, mark, grace = ticks
+        schedule, at, following, later, mark, grace, run = ticks
         late = self.now - at
         if following <= self.now or by_current_rules(schedule, at, due.zone_data, self.now) != at:
             return False
         if late > grace and late - jitter_of(schedule, due.job_id, at, following) > grace:
             return False
         due_at = following + jitter_of(schedule, due.job_id, following, later) if schedule.jitter else following
-        self.fired.append(Fire(due.job_id, at, False, due.missed))
+        if schedule.roll is None:
+            self.fired.append(Fire(due.job_id, at, False, due.missed))
+        else:
+            nominal = run.nominal or kept_from(schedule, at, due.zone_data)
+            self.fired.append(Fire(due.job_id, at, False, sum_missed(due.missed, run.missed), nominal=nominal))
         self.moved.append(Move(due.job_id, following, due_at, 1, 0, mark))
         return True
 
     def _add(self, due: Due, live: int, beside: Beside | None) -> None:
-        cursor = datetime.fromisoformat(due.cursor)
-        schedule = _parsed(due.schedule)
-        stored, cursor = cursor, by_current_rules(schedule, cursor, due.zone_data, self.now)
-        if stored != cursor > self.now:  # newer zone rules have moved the tick into the future
-            later = due_time(schedule, due.job_id, cursor, cursor)
+        stored, schedule = datetime.fromisoformat(due.cursor), _parsed(due.schedule, due.calendar)
+        cursor = by_current_rules(schedule, stored, due.zone_data, self.now)
+        if cursor is None or stored != cursor > self.now:  # newer zone rules or its calendar have moved the tick
+            later = cursor and due_time(schedule, due.job_id, cursor, cursor)
             self.take(due.job_id, Advance((), (), cursor, later, due.missed), schedule)
             return
         if beside and beside.has_turn and not live and skips_late(schedule):
@@ -230,6 +248,8 @@ class TickPlan:
         if beside and schedule.overlap == "skip" and not skips_late(schedule):
             live = live if beside.blocks(schedule, cursor, live, self.now, due.missed) else 0
         step = advance(schedule, due.job_id, cursor, self.now, live=live, left=due.left, missed=due.missed)
+        if step.runs and step.runs[0].at == cursor and (nominal := kept_from(schedule, cursor, due.zone_data)):
+            step = replace(step, runs=(step.runs[0]._replace(nominal=nominal), *step.runs[1:]))
         if due.ahead:
             last = due.ahead[1]
             step = replace(step, runs=tuple(run for run in step.runs if not ran_early(run.at, due.ahead)))
@@ -250,7 +270,10 @@ class TickPlan:
         waiting: the ticks that become held runs.
         """
         mark = None if step.next is None else zone_mark(schedule, step.next)
-        self.fired += [Fire(job_id, *run, run.at in waiting, len(step.runs) > 1) for run in step.runs]
+        self.fired += [
+            Fire(job_id, at, catchup, missed, at in waiting, len(step.runs) > 1, nominal)
+            for at, catchup, missed, nominal in step.runs
+        ]
         self.skipped += [Skip(job_id, each.first, each.text()) for each in step.skipped]
         if step.next is None or step.due is None:
             self.over.append(job_id)
@@ -258,17 +281,18 @@ class TickPlan:
             self.moved.append(Move(job_id, step.next, step.due, len(step.runs), step.missed, mark))
 
 
-def retimed(job: Any, now: str, ran: Sequence[str], *, back: bool) -> dict[str, Any]:
-    """Returns the columns of a job to update after time zone rules have changed, or the clock was set `back` to `now`.
+def retimed(job: Any, now: str, ran: Sequence[str], *, back: bool, calendar: Calendar | None = None) -> dict[str, Any]:
+    """Returns the columns of a job to update after zone rules or its calendar have changed, or the clock was set `back` to `now`.
 
     ran: the first ticks after now that have already run, in order.
+    calendar: the stored calendar that `own_calendar` names.
     """
     # A one-off job moves only if it was submitted to run at once. Any other may need its exact time.
     if job.schedule is None:
         at_once = job.created_at > now and job.next_run_at < shifted(job.created_at, 0.01)
         return {"next_run_at": now, "created_at": now} if at_once else {}
     try:
-        schedule = Schedule.from_json(json.loads(job.schedule))
+        schedule = _parsed(job.schedule, calendar)
         old, was_due, at = map(datetime.fromisoformat, (job.scheduled_for, job.next_run_at, now))
         ticks = [*map(datetime.fromisoformat, ran)]
         new, new_due, mark = corrected(schedule, job.id, old, was_due, at, job.zone_data, ticks, back=back)

@@ -12,7 +12,7 @@ import re
 from bisect import bisect_left, bisect_right
 from calendar import monthrange
 from dataclasses import dataclass
-from datetime import date, datetime
+from datetime import datetime
 from functools import lru_cache
 
 from rota.sched.base.errors import UsageError
@@ -151,17 +151,16 @@ def _check_that_it_fires(cron: Cron, day: str, month: str, weekday: str) -> None
         )
 
 
-def next_match(cron: Cron, after: datetime, without: frozenset[date] = frozenset()) -> datetime | None:
+def next_match(cron: Cron, after: datetime) -> datetime | None:
     """Returns the first matching local time after `after`. None if there is none within `YEARS` years.
 
     after: a naive datetime in whole seconds.
-    without: dates on which nothing matches.
     """
     year, month, today = after.year, after.month, after.day
     last_year = min(after.year + YEARS, 9999)
     while year <= last_year:
         for day in days_of(cron, year, month):
-            if day < today or (without and date(year, month, day) in without):
+            if day < today:
                 continue
             found = _next_time(cron, after) if day == today else (cron.hours[0], cron.minutes[0], cron.seconds[0])
             if found is not None:

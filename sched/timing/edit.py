@@ -12,6 +12,8 @@ The new times start after the change, so a change never causes an immediate run.
 
 - If the period of the coming tick has had its run, that tick is skipped.
 - If the new time has passed in the period of the old cursor, the cursor stays.
+
+A tick that a calendar has rolled belongs to the period of its nominal date.
 """
 
 from collections.abc import Sequence
@@ -23,13 +25,13 @@ from typing import NamedTuple
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.backlog import Backlog
-from rota.sched.timing.periods import Period, local, period_of
-from rota.sched.timing.plan import Advance, NewRun, Skipped, advance_all, due_time, sum_missed
+from rota.sched.timing.periods import Period, local, nominal, period_of
+from rota.sched.timing.plan import Advance, Skipped, advance_all, due_time, new_run, sum_missed
 from rota.sched.timing.recompute import ran_early
+from rota.sched.timing.schedule import KINDS, Schedule
 from rota.sched.timing.ticks import first_tick, next_tick, previous
-lazy from rota.sched.timing.schedule import Schedule
 
-RULES = ("cron", "every", "tz", "local", "dst_gap", "dst_overlap", "start", "end", "exclude")
+RULES = (*KINDS, "tz", "local", "dst_gap", "dst_overlap", "start", "anchor", "end", "exclude", "calendar", "roll", "business_day")
 """The fields of a schedule that determine its ticks. The other fields determine how the ticks are handled."""
 
 
@@ -41,7 +43,7 @@ class Switch(NamedTuple):
     """Where a job has changed from one set of times to another. Its record of changes keeps this, for later edits and backfills.
 
     first: the first tick from then on, in local time.
-    ran: the latest tick before it that has become a run, in local time.
+    ran: the latest tick before it that has become a run, in local time before its roll.
     until: the former times have no tick after this instant. None if they are unknown.
     anchor: a tick of the former times.
     """
@@ -94,14 +96,18 @@ class Place:
         return None if self.cursor <= first else max(before or first, first)
 
     def ran(self, schedule: Schedule) -> datetime | None:
-        """The latest tick that has become a run, in local time. None if a later tick was missed."""
+        """The latest tick that has become a run, in local time before its roll. None if a later tick was missed."""
         if (passed := self.passed(schedule)) is None:
             return self.switch and self.switch.ran
-        return self.local(schedule, passed) if self.missed == 0 or self.backfilled else None
+        return self.nominal(schedule, passed) if self.missed == 0 or self.backfilled else None
 
     def local(self, schedule: Schedule, tick: datetime) -> datetime:
         """A tick in local time. A cursor that has stayed through a change of the zone keeps its former zone."""
         return self.switch.first if self.switch and self.switch.first == tick else local(schedule, tick)
+
+    def nominal(self, schedule: Schedule, tick: datetime) -> datetime:
+        """Like `local`, before the roll."""
+        return nominal(schedule, self.local(schedule, tick))
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +145,7 @@ def amend(old: Schedule | None, new: Schedule, job_id: str, place: Place, now: d
     if old is None:
         switch = Switch(local(new, _first(new, after, anchor)))
     else:
-        ran = place.local(old, settled.runs[-1].at) if settled.runs else None if settled.skipped else place.ran(old)
+        ran = place.nominal(old, settled.runs[-1].at) if settled.runs else None if settled.skipped else place.ran(old)
         skipped, switch = _Move(old, new, place, after, anchor).switch(ran)
     first = switch.first.astimezone(UTC)
     settled = replace(
@@ -166,12 +172,12 @@ class _Move(NamedTuple):
         if pending := self._staying(period, ran):
             return [], Switch(pending, ran, after, place.cursor)
         skipped, coming = [], _first(new, after, anchor)
-        while ran and period.is_covered(local(new, coming), by=ran):
+        while ran and period.is_covered(_nominal(new, coming), by=ran):
             skipped += [Skipped(coming, coming, 1, "edit", f"its {period.name} has had its run, at {rfc3339(ran)}")]
             coming = _first(new, coming, anchor)
         # A missed tick that has moved to the coming one is no gap for a backfill.
         last = Backlog(old, place.cursor, after).last() if place.cursor <= after else place.passed(old)
-        moved = last is not None and period.has_both(place.local(old, last), local(new, coming))
+        moved = last is not None and period.has_both(place.nominal(old, last), _nominal(new, coming))
         until = last - timedelta.resolution if last and moved else after
         return skipped, Switch(local(new, coming), ran, until, place.cursor)
 
@@ -181,11 +187,16 @@ class _Move(NamedTuple):
         following = partial(next_tick, new, anchor=anchor)
         pending = place.cursor if place.cursor > after else next_tick(old, after, place.cursor)
         passed, coming = previous(following, after + timedelta.resolution), following(after)
-        if pending is None or passed is None or pending > (new.end or pending) or (coming and coming <= pending):
+        if pending is None or passed is None or (coming and coming <= pending):
             return None
-        pending = place.local(old, pending)
-        has_run = ran is not None and period.is_covered(pending, by=ran)
-        return pending if period.has_both(pending, local(new, passed)) and not has_run else None
+        named = place.nominal(old, pending)
+        has_run = ran is not None and period.is_covered(named, by=ran)
+        stays = named <= (new.end or named) and period.has_both(named, _nominal(new, passed)) and not has_run
+        return place.local(old, pending) if stays else None
+
+
+def _nominal(schedule: Schedule, tick: datetime) -> datetime:
+    return nominal(schedule, local(schedule, tick))
 
 
 def _first(schedule: Schedule, after: datetime, anchor: datetime) -> datetime:
@@ -220,7 +231,7 @@ def _settle(old: Schedule | None, job_id: str, place: Place, now: datetime) -> t
     if old is None:
         skipped = Skipped(place.cursor, place.cursor, 1, "edit", "its schedule could not be computed")
     elif place.paused:
-        backlog = Backlog(old, place.cursor, now if old.end is None else max(place.cursor, min(now, old.end)))
+        backlog = Backlog(old, place.cursor, now if old.end is None or old.rolls else max(place.cursor, min(now, old.end)))
         why = "the job was paused when its schedule changed"
         skipped = Skipped(backlog.cursor, backlog.last(), backlog.count(), "edit", why)
     else:
@@ -237,5 +248,5 @@ def _claimed(old: Schedule, job_id: str, place: Place, now: datetime) -> tuple[A
     if plan.next is not None and plan.due is not None and plan.next <= now and not ran_early(plan.next, place.ahead):
         # This tick is due only when its jitter ends, and the current runs may have ended by then. So the overlap policy
         # does not skip it, and it waits for those runs.
-        runs, ready, missed = (*runs, NewRun(plan.next, False, missed)), (*ready, plan.due), 0
+        runs, ready, missed = (*runs, new_run(old, plan.next, missed)), (*ready, plan.due), 0
     return Advance(runs, plan.skipped, None, None, missed), ready

@@ -3,18 +3,19 @@
 An edit that keeps the period also keeps each period's one run (`edit.py`).
 """
 
+import re
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import date, datetime, timedelta, timezone
 from itertools import islice
 from typing import NamedTuple
 
-from rota.sched.timing.ticks import ticks_after
+from rota.sched.timing.ticks import nominal_of, ticks_after
 from rota.sched.timing.zones import zone
 lazy from rota.sched.timing.schedule import Schedule
 
 _SAMPLE = 24
-"""The number of ticks from which the period of a cron expression is read."""
+"""The number of ticks from which the period of a cron expression or a rule is read."""
 
 
 class Period(NamedTuple):
@@ -50,10 +51,19 @@ def local(schedule: Schedule, tick: datetime) -> datetime:
     return tick.astimezone(timezone(tick.astimezone(zone(schedule.tz)).utcoffset() or timedelta(0)))
 
 
+def nominal(schedule: Schedule, tick: datetime) -> datetime:
+    """A tick in local time, on its date before the roll."""
+    return datetime.combine(nominal_of(schedule, tick), tick.timetz()) if schedule.rolls else tick
+
+
 def period_of(schedule: Schedule, now: datetime) -> Period | None:
     """None if the schedule fires several times a day."""
-    if schedule.every is not None:
+    if schedule.months is not None:
+        return _PERIODS[0]
+    if schedule.every is not None and schedule.business_day is None:
         return next((each for each in _PERIODS if schedule.every >= each.longest.total_seconds()), None)
-    endless = replace(schedule, end=None, dst_overlap="first")
+    rule = schedule.rrule and re.sub(r";(COUNT|UNTIL)=\w+", "", schedule.rrule)
+    calendar = None if schedule.roll else schedule.calendar
+    endless = replace(schedule, end=None, dst_overlap="first", rrule=rule, calendar=calendar, roll=None)
     days = [local(schedule, tick).date() for tick in islice(ticks_after(endless, now, now), _SAMPLE)]
     return next((each for each in _PERIODS if len({*map(each.first_day, days)}) == len(days)), None)

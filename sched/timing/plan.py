@@ -10,14 +10,15 @@ tick.
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from typing import NamedTuple
 
 from rota.sched.base.durations import duration_text, rfc3339
 from rota.sched.base.stored_words import SERIES
 from rota.sched.timing.backlog import Backlog
 from rota.sched.timing.policies import MISFIRE, MOST_CATCHUP, Overlap
-from rota.sched.timing.ticks import jitter_of, next_tick
+from rota.sched.timing.ticks import jitter_of, next_tick, nominal_of, nominal_times
+from rota.sched.timing.zones import zone
 lazy from rota.sched.timing.schedule import Schedule
 
 PER_CLAIM = 100
@@ -56,12 +57,24 @@ class NewRun(NamedTuple):
     """A tick that becomes a run.
 
     catchup: whether a later tick is due as well, or the tick is later than its grace.
-    missed: the number of ticks that were skipped since the previous run. None if there are too many to count.
+    missed: the number of ticks that were skipped since the previous run, or that the calendar has rolled into this one. None if
+        there are too many to count.
+    nominal: the tick's local date before the roll. None if no calendar has moved it.
     """
 
     at: datetime
     catchup: bool
     missed: int | None
+    nominal: date | None = None
+
+
+def new_run(schedule: Schedule, at: datetime, missed: int | None, *, catchup: bool = False) -> NewRun:
+    """Describes the run of a tick. `missed` is the number of ticks that were skipped since the previous run."""
+    if not schedule.rolls:
+        return NewRun(at, catchup, missed)
+    day = nominal_of(schedule, at).date()
+    moved = day != at.astimezone(zone(schedule.tz)).date()
+    return NewRun(at, catchup, sum_missed(missed, len(nominal_times(schedule, at)) - 1), day if moved else None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +137,7 @@ def advance(  # noqa: PLR0913 - the state of the job
         skipped = [s for s in skipped if run and s.last < run[-1]]  # the job ends with its last run
     *numbers, carried = _missed(run, skipped, missed)
     late = lateness > timedelta(seconds=GRACE if schedule.grace is None else schedule.grace)
-    runs = tuple(NewRun(at, at < last or late, numbers[n]) for n, at in enumerate(run))
+    runs = tuple(new_run(schedule, at, numbers[n], catchup=at < last or late) for n, at in enumerate(run))
     return Advance(runs, tuple(skipped), following, due, carried)
 
 
@@ -184,7 +197,7 @@ def due_time(schedule: Schedule, job_id: str, tick: datetime, anchor: datetime) 
 
 def _due(schedule: Schedule, job_id: str, cursor: datetime, now: datetime) -> tuple[Backlog, datetime | None]:
     """Returns the due ticks from the cursor on, and the first tick that is not due yet."""
-    until = now if schedule.end is None else min(now, schedule.end)
+    until = now if schedule.end is None or schedule.rolls else min(now, schedule.end)
     backlog = Backlog(schedule, cursor, max(cursor, until))
     last = backlog.last()
     following = next_tick(schedule, last, cursor)

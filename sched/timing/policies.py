@@ -10,6 +10,8 @@ DstGap = Literal["run_after", "shift", "skip"]
 """Decides when a tick runs whose local time does not exist, because the clock is put forward."""
 DstOverlap = Literal["first", "last", "both", "skip"]
 """Decides when a tick runs whose local time occurs twice, because the clock is put back."""
+Roll = Literal["previous", "next", "skip"]
+"""Decides about a tick on a day that its calendar closes."""
 Overlap = Literal["allow", "skip", "wait", "cancel_other"]
 """Decides about a tick that is due while another run of the same job is still alive."""
 

@@ -1,26 +1,34 @@
 """Defines when a job runs: once, or on a schedule. Pure.
 
-Users create these values with `at`, `after`, `cron` and `every`. AMQP commands and the store hold them as JSON.
+Users create these values with `at`, `after`, `cron`, `every` and `rrule`. AMQP commands and the store hold them as JSON.
 """
 
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, field, fields, replace
 from datetime import UTC, date, datetime, timedelta
 from typing import Any, Literal, TypedDict, Unpack, get_args
 
 from rota.sched.base.arguments import check_count, check_text, quoted
-from rota.sched.base.durations import delay_seconds, rfc3339, seconds, utc, wall_time, written_time
+from rota.sched.base.durations import delay_seconds, duration_text, rfc3339, seconds, utc, wall_time, written_time
 from rota.sched.base.errors import UsageError
 from rota.sched.base.user_warnings import warn_user
+from rota.sched.timing.calendars import Calendar, is_code, of_code
 from rota.sched.timing.cron import parse
 from rota.sched.timing.fields import short_names
-from rota.sched.timing.policies import MISFIRE, DstGap, DstOverlap, Overlap, misfires, warn_about
+from rota.sched.timing.policies import MISFIRE, DstGap, DstOverlap, Overlap, Roll, misfires, warn_about
 from rota.sched.timing.zones import instant_in, instant_of, zone, zone_names
+lazy from rota.sched.timing.rrule import check, read
 lazy from rota.sched.timing.ticks import check_tick_count, first_ticks
 
 _LONGEST = 1_000
 """The longest expression or zone name, in characters."""
+_MOST_EXPRESSIONS = 50
+_MONTHS = re.compile(r"p?([0-9]{1,4}) ?(?:(mos?|mons?|months?)|y|yrs?|years?)|p([0-9]{1,4})m")
+_CHOOSES_DAYS = re.compile(r"WEEKLY|DAILY.*INTERVAL=(?!1\b)|BY(DAY|MONTHDAY|YEARDAY|WEEKNO|SETPOS)")
+KINDS = ("cron", "every", "months", "rrule")
+"""The fields that say when a schedule fires. It has exactly one of them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,10 +55,16 @@ class Once:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Schedule:
-    """The schedule of a recurring job: a cron expression or an interval, with its policies. `rota.cron` documents the fields."""
+    """The schedule of a recurring job: cron expressions, an interval or a recurrence rule, with its policies.
 
-    cron: str | None = None
+    `rota.cron` documents the fields.
+    """
+
+    cron: str | tuple[str, ...] | None = None
     every: float | None = None
+    months: int | None = None
+    """The length of an interval that counts months."""
+    rrule: str | None = None
     tz: str = "UTC"
     dst_gap: DstGap = "run_after"
     dst_overlap: DstOverlap = "first"
@@ -64,40 +78,101 @@ class Schedule:
     end: datetime | None = None
     exclude: tuple[str, ...] = ()
     max_runs: int | None = None
+    calendar: str | None = None
+    roll: Roll | None = None
+    business_day: int | None = None
     local: Literal["tz", "start"] | None = None
     """Set if an interval counts days in the zone `tz`. Rota sets it to the argument that gave the zone."""
+    anchor: datetime | None = None
+    """Rota sets it in place of a missing `start`, if the ticks cannot tell their phase: a month is too short, or a tick has rolled."""
+    days: Calendar | None = field(default=None, compare=False, repr=False)
+    """The calendar that `calendar` names. A stored one can change, so the store binds it anew each time, with `using`."""
 
     def __post_init__(self) -> None:
-        if (self.cron is None) == (self.every is None):
-            raise UsageError("a schedule has either a cron expression or an interval: give one of them")
+        if sum(getattr(self, kind) is not None for kind in KINDS) != 1:
+            raise UsageError("a schedule has either a cron expression, an interval or a recurrence rule: give one of them")
+        if isinstance(self.every, str) and (found := _MONTHS.fullmatch(self.every.strip().lower())):
+            self._set(every=None, months=int(found[3] or 0) or int(found[1] or 0) * (1 if found[2] else 12))
         for name in ("every", "catchup_window", "grace", "jitter"):
             value = getattr(self, name)
             if value is not None:
                 object.__setattr__(self, name, seconds(value, name))
-        check_text("" if self.cron is None else self.cron, "cron", _LONGEST)
         check_text(self.tz, "tz", _LONGEST)
         # Store the canonical spellings, which schedulers of every release can read.
-        object.__setattr__(self, "tz", zone(self.tz).key)
-        object.__setattr__(self, "cron", self.cron and short_names(self.cron))
+        self._set(tz=zone(self.tz).key, cron=None if self.cron is None else _expressions(self.cron))
         self._check_policies()
         self._check_numbers()
         self._check_bounds()
-        object.__setattr__(self, "exclude", _dates(self.exclude))
-        if self.cron is not None:
-            parse(self.cron)
-        elif self.exclude:
-            raise UsageError("exclude works only with cron expressions: leave it out for an interval")
+        self._set(exclude=_dates(self.exclude))
+        if self.rrule is not None:
+            self._read_rule(self.rrule)
+        self._check_calendar()
+        if self.every is not None and self.by_dates and not self.whole_days:
+            raise UsageError(
+                f"{'exclude' if self.exclude else 'calendar'} needs an interval of whole days, but every is "
+                f"{duration_text(self.every)}: use a cron expression, or leave it out"
+            )
         if self.local not in (None, *(("tz", "start") if self.whole_days and self.tz != "UTC" else ())):
             raise UsageError(f"local is {quoted(self.local)}: leave it out, because Rota sets it from tz or start")
+        if not self._has_phase:
+            self._set(anchor=None)
+
+    def _set(self, **values: object) -> None:
+        for name, value in values.items():
+            object.__setattr__(self, name, value)
+
+    @property
+    def expressions(self) -> tuple[str, ...]:
+        """Its cron expressions, if it has any."""
+        return (self.cron,) if isinstance(self.cron, str) else self.cron or ()
 
     @property
     def whole_days(self) -> bool:
-        return self.every is not None and self.every % 86_400 == 0
+        """Whether it is an interval of whole days or months."""
+        return self.months is not None or (self.every is not None and self.every % 86_400 == 0)
+
+    @property
+    def by_dates(self) -> bool:
+        """Whether the date of a tick decides if it runs."""
+        return self.calendar is not None or bool(self.exclude)
+
+    @property
+    def rolls(self) -> bool:
+        """Whether its calendar moves ticks to other days."""
+        return self.roll is not None and self.roll != "skip"
 
     @property
     def step(self) -> timedelta | None:
-        """The time between any two ticks. None if the ticks follow a local clock."""
-        return None if self.every is None or self.local else timedelta(seconds=self.every)
+        """The time between any two ticks. None if the ticks follow a local clock or a calendar."""
+        return None if self.every is None or self.local or self.by_dates else timedelta(seconds=self.every)
+
+    @property
+    def own_calendar(self) -> str | None:
+        """The name of the stored calendar that it needs. None if it has no calendar, or a code."""
+        return None if self.calendar is None or is_code(self.calendar) else self.calendar
+
+    @property
+    def _has_phase(self) -> bool:
+        return self.cron is None and self.start is None and (self.every is None or self.by_dates)
+
+    def using(self, calendar: Calendar) -> Schedule:
+        """Returns the schedule bound to its stored calendar."""
+        return replace(self, days=calendar)
+
+    def anchored(self, now: datetime) -> Schedule:
+        """Returns the schedule as a store keeps it, if it is submitted now. A rule without a start begins with the next minute."""
+        if self.anchor is not None or not self._has_phase:
+            return self
+        now = now.replace(microsecond=0)
+        return replace(self, anchor=now + timedelta(seconds=60 - now.second) if self.rrule else now)
+
+    def text(self) -> str:
+        """Says in a few words when it fires, such as `0 17 L * * Europe/Berlin, calendar DE-BE, roll previous`."""
+        interval = f"{self.months}mo" if self.months else duration_text(self.every or 0)
+        what = " | ".join(self.expressions) or " ".join((self.rrule or f"every {interval}").split())
+        parts = [f"{what} {self.tz}" if self.tz != "UTC" or self.cron or self.rrule else what]
+        names = ("calendar", "roll", "business_day")
+        return ", ".join(parts + [f"{name.replace('_', ' ')} {value}" for name in names if (value := getattr(self, name))])
 
     def next_ticks(self, count: int, *, after: datetime | None = None) -> list[datetime]:
         """Returns the ticks that this schedule would have if you submitted it at `after`. It needs no store.
@@ -128,12 +203,55 @@ class Schedule:
     def _check_numbers(self) -> None:
         if self.every is not None and self.every < 0.1:
             raise UsageError(f"every is {quoted(self.every)}: the shortest interval is 0.1 seconds")
+        if self.months is not None and (type(self.months) is not int or not 1 <= self.months <= 1200):
+            raise UsageError(f"every is {quoted(self.months)} months: give from 1 month to 100 years, such as '1mo'")
         check_count(self.catchup_limit, "catchup_limit")
         if self.max_runs is not None:
             check_count(self.max_runs, "max_runs")
 
+    def _read_rule(self, text: str) -> None:
+        rule, start, tz, exclude = read(text, self.start, None if self.tz == "UTC" else self.tz)
+        self._set(rrule=rule, start=start, tz=tz, exclude=_dates((*self.exclude, *exclude)))
+
+    def _check_calendar(self) -> None:
+        if isinstance(self.calendar, Calendar):
+            self._set(calendar=self.calendar.name, days=self.calendar)
+        if self.calendar is None:
+            if name := "roll" if self.roll is not None else self.business_day is not None and "business_day":
+                raise UsageError(f"{name} needs a calendar: give one, such as calendar='US' or calendar='DE-BE'")
+            self._set(days=None)
+            return
+        check_text(self.calendar, "calendar", _LONGEST)
+        if (self.roll is None) == (self.business_day is None):
+            raise UsageError(
+                f"calendar {self.calendar!r} needs either roll or business_day: for a tick on a closed day, give roll "
+                "'previous', 'next' or 'skip'; or count the open days of each month, as with business_day=-1 for the last"
+            )
+        if self.business_day is not None:
+            self._check_business_day()
+        elif self.roll not in get_args(Roll):
+            raise UsageError(f"roll is {quoted(self.roll)}: use one of {', '.join(get_args(Roll))}")
+        if is_code(self.calendar):
+            self._set(days=of_code(self.calendar))
+        elif self.days is not None and self.days.name != self.calendar:
+            self._set(days=None)
+
+    def _check_business_day(self) -> None:
+        if type(self.business_day) is not int or not 1 <= abs(self.business_day) <= 31:
+            raise UsageError(f"business_day is {quoted(self.business_day)}: give 1 to 31, or -1 to -31 to count from the month's end")
+        crons = map(parse, self.expressions)
+        if (
+            any(len(each.dates.values) < 31 or len({day % 7 for day in each.weekdays.values}) < 7 for each in crons)
+            or (self.every or 0) > 86_400
+            or _CHOOSES_DAYS.search(self.rrule or "")
+        ):
+            raise UsageError(
+                f"business_day chooses the day, but so does {self.text()!r}: name only times of day and months, as in "
+                "'0 9 * * *' or every('1mo'), or use roll instead"
+            )
+
     def _check_bounds(self) -> None:
-        for name in ("start", "end"):
+        for name in ("start", "end", "anchor"):
             value = getattr(self, name)
             if isinstance(value, str):
                 object.__setattr__(self, name, instant_in(value, name, self.tz, last=name == "end"))
@@ -144,7 +262,7 @@ class Schedule:
 
     def to_json(self) -> dict[str, Any]:
         """Returns the fields that differ from their defaults. The store keeps this form, and `from_json` reads it."""
-        given = {f.name: getattr(self, f.name) for f in fields(self) if getattr(self, f.name) != f.default}
+        given = {f.name: getattr(self, f.name) for f in fields(self) if f.compare and getattr(self, f.name) != f.default}
         return {name: _plain(value) for name, value in given.items()}
 
     @classmethod
@@ -152,9 +270,9 @@ class Schedule:
         """Creates a schedule from the form that `to_json` returns. Raises UsageError if it is invalid."""
         if not isinstance(value, dict):
             raise UsageError(f"a schedule is {quoted(value)}: give an object with cron or every")
-        unknown = set(value) - {f.name for f in fields(cls)}
-        if unknown:
-            raise UsageError(f"a schedule has no field {min(unknown)!r}: use {', '.join(f.name for f in fields(cls))}")
+        names = [f.name for f in fields(cls) if f.compare]
+        if unknown := set(value) - set(names):
+            raise UsageError(f"a schedule has no field {min(unknown)!r}: use {', '.join(names)}")
         return cls(**value)
 
 
@@ -169,7 +287,9 @@ def in_local_time(schedule: Schedule, start: object = None) -> Schedule:
 
 
 def as_given(schedule: Schedule) -> Schedule:
-    """Undoes `in_local_time`. Requests are compared in this form, so an interval that Rota 0.6 has stored keeps its ticks."""
+    """Undoes `in_local_time` and `anchored`. Requests are compared in this form, so an interval that Rota 0.6 has stored keeps its ticks."""
+    if schedule.anchor is not None:
+        schedule = replace(schedule, anchor=None)
     return (
         replace(schedule, local=None, tz="UTC" if schedule.local == "start" else schedule.tz)
         if schedule.local
@@ -180,6 +300,8 @@ def as_given(schedule: Schedule) -> Schedule:
 def _requested(value: dict[str, Any]) -> Schedule:
     """Creates a schedule from a user's request. Unlike `Schedule.from_json`, it warns about a `catchup_limit` above the maximum."""
     given_empty = isinstance(value, dict) and value.get("exclude") == ()  # `Schedule` takes that for its default
+    if isinstance(value, dict) and value.get("rrule") is not None and "tz" not in value:
+        value = {**value, "tz": _zone_of(value.get("start"))}
     schedule = Schedule.from_json({**value, "exclude": []} if given_empty else value)
     warn_about(schedule.catchup_limit)
     return schedule if schedule.local else in_local_time(schedule, None if "tz" in value else value.get("start"))
@@ -194,6 +316,17 @@ def _zone_of(start: object) -> str:
     return str(name) if name in zone_names() else "UTC"
 
 
+def _expressions(given: object) -> str | tuple[str, ...]:
+    """Checks one cron expression or several. The order of several does not matter, and a single one is kept as text."""
+    texts = given if isinstance(given, list | tuple) else [given]
+    if not 1 <= len(texts) <= _MOST_EXPRESSIONS:
+        raise UsageError(f"cron has {len(texts)} expressions: give from 1 to {_MOST_EXPRESSIONS}")
+    for text in texts:
+        check_text(text, "cron", _LONGEST)
+    found = sorted({parse(short_names(text)).text for text in texts})
+    return found[0] if len(found) == 1 else tuple(found)
+
+
 def _plain(value: Any) -> Any:
     if isinstance(value, datetime):
         return rfc3339(value)
@@ -206,7 +339,7 @@ def _dates(values: Iterable[date | str]) -> tuple[str, ...]:
     found = {_date(value) for value in values}
     if not found and values != ():
         warn_user(
-            "exclude is empty, so it skips no date: leave it out, or give dates, as in holidays.US(years=range(2030, 2040))"
+            "exclude is empty, so it skips no date: leave it out, or skip holidays with calendar='US', roll='skip'"
         )
     if len(found) > 1000:
         raise UsageError(f"exclude has {len(found)} dates: give at most 1000")
@@ -237,13 +370,16 @@ class Policies(TypedDict, total=False):
     start: datetime | str | None
     end: datetime | str | None
     exclude: Iterable[date | str]
+    calendar: str | Calendar | None
+    roll: Roll | None
+    business_day: int | None
     max_runs: int | None
     dst_gap: DstGap
     dst_overlap: DstOverlap
 
 
 class IntervalPolicies(Policies, total=False):
-    """The policies of `every`, for type checkers."""
+    """The policies of `every` and `rrule`, for type checkers."""
 
     tz: str
 
@@ -278,7 +414,7 @@ def after(delay: float | str | timedelta) -> Once:
     return Once(after=delay_seconds(delay, "after"))
 
 
-def cron(expression: str, *, tz: str = "UTC", **policies: Unpack[Policies]) -> Schedule:
+def cron(expression: str | Sequence[str], *, tz: str = "UTC", **policies: Unpack[Policies]) -> Schedule:
     """Runs a job repeatedly, on a cron expression.
 
         client.submit(refresh.call(), cron("0 2 * * *", tz="Europe/Paris", overlap="skip"), name="nightly-refresh")
@@ -286,7 +422,8 @@ def cron(expression: str, *, tz: str = "UTC", **policies: Unpack[Policies]) -> S
     Durations are seconds, timedeltas, or text such as "5m". Instants are aware datetimes or RFC 3339 text.
 
     Args:
-        expression: minute, hour, day of month, month and day of week. With six fields, the first is seconds.
+        expression: minute, hour, day of month, month and day of week. With six fields, the first is seconds. A list of
+            expressions is one schedule, which fires whenever any of them does.
         tz: the IANA time zone of the expression.
         misfire: the ticks that run after an outage or a pause. "run_latest" (default) runs only the latest missed tick,
             "run_earliest" only the earliest, "run_all" all of them in order. "skip" runs none that is later than `grace`.
@@ -302,6 +439,11 @@ def cron(expression: str, *, tz: str = "UTC", **policies: Unpack[Policies]) -> S
         start, end: the first and the last instant that a tick may have. A late run can start after `end`. A date as text includes
             that whole day in `tz`.
         exclude: dates on which the job does not run, such as "2026-12-25".
+        calendar: the code of a country, region or exchange, such as "US", "DE-BE" or "NYSE", or the name of a stored calendar.
+            It needs `roll` or `business_day`.
+        roll: moves a tick from a closed day to the "previous" or the "next" open one, or will "skip" it. Ticks that meet count
+            as one. `start` and `end` apply before the roll.
+        business_day: fires on the open day with this number in each month. -1 is the last.
         max_runs: ends the schedule after this number of runs. Triggered and backfilled runs do not count.
         dst_gap: when a tick runs whose local time a clock change skips: right after the change ("run_after", the default), later
             by the length of the change ("shift"), or not at all ("skip").
@@ -323,14 +465,31 @@ def every(interval: float | str | timedelta, **policies: Unpack[IntervalPolicies
     duration of runs does not shift later ones.
 
     Args:
-        interval: at least 0.1 seconds, as a number, a timedelta, or text such as "30s".
-        policies: those of `cron`, except `exclude`. An interval of whole days keeps its local time in `tz`, or else in the zone
-            that `start` names. Clock changes do not affect any other interval.
+        interval: at least 0.1 seconds, as a number, a timedelta, or text such as "30s". Months and years, such as "1mo" or
+            "1y", keep the day of the month, or take the last day of a shorter month.
+        policies: those of `cron`. An interval of whole days or months keeps its local time in `tz`, or else in the zone that
+            `start` names. Clock changes do not affect any other interval, and it takes neither `exclude` nor `calendar`.
 
     Raises:
         UsageError: the interval or a policy is invalid.
     """
     return _requested({"every": interval, **policies})
+
+
+def rrule(rule: str, **policies: Unpack[IntervalPolicies]) -> Schedule:
+    """Runs a job repeatedly, on a recurrence rule of RFC 5545.
+
+        client.submit(refresh.call(), rrule("FREQ=MONTHLY;BYDAY=2TU;COUNT=12", start="2030-01-01 09:00 Europe/Paris"))
+
+    Args:
+        rule: the rule, as a calendar widget writes it. It may have lines with `DTSTART` and `EXDATE`.
+        policies: those of `cron`. `start` is the rule's `DTSTART`. The rule follows the local time in `tz`, or else in the zone
+            that its start names. Without a start, it begins with the minute after the submit.
+
+    Raises:
+        UsageError: the rule or a policy is invalid, or the rule never fires.
+    """
+    return _requested({"rrule": rule, **policies})
 
 
 def when_from_json(value: dict[str, Any] | None) -> When:

@@ -13,15 +13,16 @@ import hashlib
 import itertools
 from collections.abc import Callable, Iterator
 from datetime import UTC, date, datetime, timedelta
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import NamedTuple
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import UsageError
-from rota.sched.timing.cron import YEARS, Cron, next_match, parse
+from rota.sched.timing.business_days import Rolled
+from rota.sched.timing.cron import YEARS
+from rota.sched.timing.rules import Rule, rules_of
 from rota.sched.timing.zones import Period, both_folds, changes, instant_of, period, zone
-lazy from rota.sched.timing.policies import DstGap, DstOverlap
 lazy from rota.sched.timing.schedule import Schedule
 
 MOST_TICKS = 1_000
@@ -38,22 +39,26 @@ def next_tick(schedule: Schedule, after: datetime, anchor: datetime) -> datetime
 
     anchor: any tick of the schedule. It fixes the phase of an interval without a start. Other schedules do not use it.
     """
-    if schedule.start is not None and after < schedule.start:
-        after = schedule.start - timedelta.resolution
+    start, end = (None, None) if schedule.rolls else (schedule.start, schedule.end)  # these bound its nominal times
+    if start is not None and after < start:
+        after = start - timedelta.resolution
     try:
         tick = _next(schedule, after, schedule.start or anchor)
     except OverflowError:  # past the year 9999
         return None
-    return None if tick is None or (schedule.end is not None and tick > schedule.end) else tick
+    return None if tick is None or (end is not None and tick > end) else tick
 
 
 def _next(schedule: Schedule, after: datetime, anchor: datetime) -> datetime | None:
-    if schedule.every is not None:
+    if schedule.every is not None and not schedule.by_dates:
         step = timedelta(seconds=schedule.every)
         if schedule.local:
             return _next_local(schedule, step, after, anchor)
         return anchor + ((after - anchor) // step + 1) * step
-    return _next_of_cron(_rule(schedule), after.astimezone(UTC).replace(microsecond=0))
+    parts, after = rules_of(schedule.anchored(anchor)).parts, after.astimezone(UTC).replace(microsecond=0)
+    if len(parts) == 1:
+        return _next_of_rule(parts[0], after)
+    return min(filter(None, (_next_of_rule(rule, after) for rule in parts)), default=None)
 
 
 def _next_local(schedule: Schedule, step: timedelta, after: datetime, anchor: datetime) -> datetime:
@@ -83,6 +88,7 @@ def ticks_from(schedule: Schedule, cursor: datetime | None, left: int | None) ->
 
 def first_ticks(schedule: Schedule, after: datetime, count: int) -> list[datetime]:
     """Returns up to `count` ticks of a schedule that begins at an instant."""
+    schedule = schedule.anchored(after)
     return [*itertools.islice(ticks_from(schedule, next_tick(schedule, after, after), schedule.max_runs), count)]
 
 
@@ -128,17 +134,17 @@ def recomputed(schedule: Schedule, cursor: datetime, offset: timedelta | None, n
     its first tick after now, and so does any schedule whose old offset is unknown.
     """
     same_offset = offset == period(schedule.tz, cursor).offset
-    if schedule.local:
+    if schedule.every is not None and not schedule.by_dates:
         if same_offset or offset is None:
             return cursor
         moved = instant_of(_wall(cursor, offset), schedule.tz)
         return next_tick(schedule, moved - _NEAR / 2, moved) or cursor
-    rule = _rule(schedule)
+    rule = rules_of(schedule.anchored(cursor)).whole
     if same_offset and next_tick(schedule, cursor - timedelta.resolution, cursor) == cursor:
         return cursor
-    if offset is None or not rule.cron.fixed:
+    if offset is None or not rule.fixed:
         return cursor if cursor <= now else next_tick(schedule, now, cursor) or cursor
-    following = partial(next_match, rule.cron, without=rule.without)
+    following = rule.times.following
     local = _wall(cursor, offset)
     if following(local - _SECOND) != local:  # under the old rules, a gap had moved the tick
         local = previous(following, local) or local
@@ -150,26 +156,9 @@ def recomputed(schedule: Schedule, cursor: datetime, offset: timedelta | None, n
     return cursor if tick is None or outside else tick
 
 
-class _Rule(NamedTuple):
-    """The fields of a schedule that determine its ticks. Many jobs share the same rule."""
-
-    cron: Cron
-    tz: str
-    dst_gap: DstGap
-    dst_overlap: DstOverlap
-    without: frozenset[date]
-
-
-@lru_cache(maxsize=2048)
-def _rule(schedule: Schedule) -> _Rule:
-    assert schedule.cron is not None
-    without = frozenset(map(date.fromisoformat, schedule.exclude))
-    return _Rule(parse(schedule.cron), schedule.tz, schedule.dst_gap, schedule.dst_overlap, without)
-
-
 @lru_cache(maxsize=131_072)
-def _next_of_cron(rule: _Rule, after: datetime) -> datetime | None:
-    return _next_fixed(rule, after) if rule.cron.fixed else _next_elapsed(rule, after)
+def _next_of_rule(rule: Rule, after: datetime) -> datetime | None:
+    return _next_fixed(rule, after) if rule.fixed else _next_elapsed(rule, after)
 
 
 def first_tick(schedule: Schedule, now: datetime, anchor: datetime | None = None) -> datetime:
@@ -182,10 +171,9 @@ def first_tick(schedule: Schedule, now: datetime, anchor: datetime | None = None
     """
     tick = next_tick(schedule, now, anchor or now)
     if tick is None:
-        what = schedule.cron if schedule.cron is not None else schedule.every
         until = "" if schedule.end is None else f" up to its end {rfc3339(schedule.end)}"
         raise UsageError(
-            f"schedule {what!r} in {schedule.tz} never fires after {rfc3339(now)}{until}: change it or its policies"
+            f"schedule {schedule.text()!r} never fires after {rfc3339(now)}{until}: change it or its policies"
         )
     return tick
 
@@ -211,8 +199,8 @@ class Fire(NamedTuple):
     """One tick of a schedule, as a preview shows it.
 
     utc, local: the instant in UTC and in the schedule's zone.
-    nominal: the local time that the expression names. It differs from `local` if a gap moved the fire.
-    note: the effect of a clock change on this fire, if there is any.
+    nominal: the local time that the schedule names. It differs from `local` if a gap or the calendar moved the fire.
+    note: the effect of the calendar or of a clock change on this fire, if there is any.
     """
 
     utc: datetime
@@ -223,25 +211,64 @@ class Fire(NamedTuple):
 
 def fires(schedule: Schedule, after: datetime, count: int) -> list[Fire]:
     """Returns the next `count` fires of a new schedule after an instant, but at most its `max_runs`."""
+    schedule = schedule.anchored(after)
     return [fire_at(schedule, at) for at in first_ticks(schedule, after, count)]
 
 
 def fire_at(schedule: Schedule, at: datetime) -> Fire:
     """Describes one tick."""
     local = at.astimezone(zone(schedule.tz))
-    wall = nominal = local.replace(tzinfo=None)
+    wall = named = local.replace(tzinfo=None)
     near = changes(schedule.tz, at - _NEAR, at + _NEAR)
-    if schedule.cron is not None and near:
-        nominal = _nominal(_rule(schedule), at, wall)
-    if nominal == wall:
-        return Fire(at, local, nominal, _note(near, at))
+    if near and (schedule.every is None or schedule.by_dates):
+        named = _before_gap(rules_of(schedule.anchored(at)).whole, at, wall)
     how = "shifted by" if schedule.dst_gap == "shift" else "right after"
-    return Fire(at, local, nominal, f"{how} a clock change that skipped {nominal:%H:%M}")
+    clock = _note(near, at) if named == wall else f"{how} a clock change that skipped {named:%H:%M}"
+    nominal = datetime.combine(nominal_of(schedule, at), named.time()) if schedule.rolls else named
+    return Fire(at, local, nominal, "; ".join(filter(None, (_calendar_note(schedule, at), clock))) or None)
 
 
-def _nominal(rule: _Rule, at: datetime, local: datetime) -> datetime:
+def nominal_times(schedule: Schedule, tick: datetime) -> list[datetime]:
+    """Returns the local times that the schedule's calendar has rolled into this tick, in order. The tick's own can be among them."""
+    wall = tick.astimezone(zone(schedule.tz)).replace(tzinfo=None, microsecond=0, fold=0)
+    times = rules_of(schedule.anchored(tick)).whole.times if schedule.rolls else None
+    return (_met(times, wall) if isinstance(times, Rolled) else None) or [wall]
+
+
+_met = lru_cache(maxsize=32_768)(Rolled.nominal)
+
+
+def nominal_of(schedule: Schedule, tick: datetime) -> datetime:
+    """Returns the local time of a tick before the roll. Of ticks that meet, it is the one on that very day, or else the latest."""
+    found, day = nominal_times(schedule, tick), tick.astimezone(zone(schedule.tz)).date()
+    return found[0] if found[0].date() == day else found[-1]
+
+
+def _calendar_note(schedule: Schedule, tick: datetime) -> str | None:
+    """Says which closed days a tick stands for, or has been counted past."""
+    calendar, day = schedule.days, tick.astimezone(zone(schedule.tz)).date()
+    if calendar is None:
+        return None
+
+    def closed(days: list[date]) -> str:
+        named = [f"{each} ({calendar.why_closed(each) or 'excluded'})" for each in days[:4]]
+        return ", ".join(named) + (f" and {len(days) - 4} more days" if len(days) > 4 else "")
+
+    if why := calendar.why_closed(day):
+        return f"kept on a closed day ({why}), because its new time had passed at a change"
+    if schedule.business_day is not None:
+        month = (day + timedelta(days=n if schedule.business_day < 0 else -n) for n in range(1, 31))
+        past = sorted(each for each in month if each.month == day.month and not calendar.is_open(each))
+        counted = f"business day {schedule.business_day} of the month in {calendar.name}"
+        return f"{counted}, without {closed(past)}" if past else counted
+    days = [each.date() for each in nominal_times(schedule, tick)]
+    others = [each for each in days if each != day]
+    return f"{'also for' if day in days else 'moved from'} {closed(others)}" if others else None
+
+
+def _before_gap(rule: Rule, at: datetime, local: datetime) -> datetime:
     """Returns the first local time named by the expression that resolves to the tick `at`."""
-    following = partial(next_match, rule.cron, without=rule.without)
+    following = rule.times.following
     if following(local - _SECOND) == local:
         return local
     named = following(local - _NEAR)
@@ -260,11 +287,11 @@ def _note(near: list[tuple[Period, Period]], at: datetime) -> str | None:
     return None
 
 
-def _next_elapsed(rule: _Rule, after: datetime) -> datetime | None:
+def _next_elapsed(rule: Rule, after: datetime) -> datetime | None:
     """Returns the first instant whose local time matches. Searches one period of constant UTC offset after the other."""
     here = period(rule.tz, after)
     while True:
-        local = next_match(rule.cron, _wall(after, here.offset), rule.without)
+        local = rule.times.following(_wall(after, here.offset))
         if local is None:
             return None
         found = local.replace(tzinfo=UTC) - here.offset
@@ -274,23 +301,23 @@ def _next_elapsed(rule: _Rule, after: datetime) -> datetime | None:
         here = period(rule.tz, here.end)
 
 
-def _next_fixed(rule: _Rule, after: datetime) -> datetime | None:
+def _next_fixed(rule: Rule, after: datetime) -> datetime | None:
     """Returns the first instant of an expression that names times of day."""
     start, end, offset = period(rule.tz, after)
-    local = next_match(rule.cron, _wall(after, offset), rule.without)
+    local = rule.times.following(_wall(after, offset))
     if local is None:
         return None
     tick = local.replace(tzinfo=UTC) - offset
     return tick if after >= start + _NEAR and tick < end - _NEAR else _next_of_all(rule, after)
 
 
-def _next_of_all(rule: _Rule, after: datetime) -> datetime | None:
+def _next_of_all(rule: Rule, after: datetime) -> datetime | None:
     """Like `_next_fixed`, for times near a clock change.
 
     There, a later local time can be the earlier instant, so this function compares all candidates.
     """
     lowest, _ = _offsets(rule.tz, after)
-    local = next_match(rule.cron, _wall(after, lowest) - timedelta(minutes=1), rule.without)
+    local = rule.times.following(_wall(after, lowest) - timedelta(minutes=1))
     last_year = after.year + YEARS
     best: datetime | None = None
     while local is not None and local.year <= last_year:
@@ -299,7 +326,7 @@ def _next_of_all(rule: _Rule, after: datetime) -> datetime | None:
             break
         later = [instant for instant in _resolve(local, rule) if instant > after]
         best = min([*later, best] if best else later, default=None)
-        local = next_match(rule.cron, local, rule.without)
+        local = rule.times.following(local)
     return best
 
 
@@ -314,7 +341,7 @@ def _wall(instant: datetime, offset: timedelta) -> datetime:
     return (instant + offset).replace(tzinfo=None)
 
 
-def _resolve(local: datetime, rule: _Rule | Schedule) -> list[datetime]:
+def _resolve(local: datetime, rule: Rule | Schedule) -> list[datetime]:
     """Returns the instants at which a local time runs under the schedule's policies: none, one or two."""
     first, last = both_folds(local, rule.tz)
     if first == last:
@@ -324,12 +351,12 @@ def _resolve(local: datetime, rule: _Rule | Schedule) -> list[datetime]:
     return {"first": [first], "last": [last], "both": [first, last], "skip": []}[rule.dst_overlap]
 
 
-def _in_gap(shifted: datetime, before: datetime, rule: _Rule | Schedule) -> list[datetime]:
+def _in_gap(shifted: datetime, before: datetime, rule: Rule | Schedule) -> list[datetime]:
     if rule.dst_gap == "skip":
         return []
     if rule.dst_gap == "shift":
         return [shifted]
     end = period(rule.tz, before).end
     # Some historic offsets include seconds, and cron wakes at whole minutes of local time.
-    odd = end.astimezone(zone(rule.tz)).second if isinstance(rule, _Rule) and not rule.cron.with_seconds else 0
+    odd = end.astimezone(zone(rule.tz)).second if isinstance(rule, Rule) and not rule.with_seconds else 0
     return [end + timedelta(seconds=-odd % 60)]
