@@ -227,10 +227,10 @@ class TickPlan:
         if late > grace and late - jitter_of(schedule, due.job_id, at, following) > grace:
             return False
         due_at = following + jitter_of(schedule, due.job_id, following, later) if schedule.jitter else following
-        if schedule.roll is None:
+        if schedule.calendar is None:
             self.fired.append(Fire(due.job_id, at, False, due.missed))
         else:
-            nominal = run.nominal or kept_from(schedule, at, due.zone_data)
+            nominal = kept_from(schedule, at, due.zone_data) or run.nominal
             self.fired.append(Fire(due.job_id, at, False, sum_missed(due.missed, run.missed), nominal=nominal))
         self.moved.append(Move(due.job_id, following, due_at, 1, 0, mark))
         return True

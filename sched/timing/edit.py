@@ -31,7 +31,20 @@ from rota.sched.timing.recompute import ran_early
 from rota.sched.timing.schedule import KINDS, Schedule
 from rota.sched.timing.ticks import first_tick, next_tick, previous
 
-RULES = (*KINDS, "tz", "local", "dst_gap", "dst_overlap", "start", "anchor", "end", "exclude", "calendar", "roll", "business_day")
+RULES = (
+    *KINDS,
+    "tz",
+    "local",
+    "dst_gap",
+    "dst_overlap",
+    "start",
+    "anchor",
+    "end",
+    "exclude",
+    "calendar",
+    "roll",
+    "business_day",
+)
 """The fields of a schedule that determine its ticks. The other fields determine how the ticks are handled."""
 
 
@@ -231,7 +244,9 @@ def _settle(old: Schedule | None, job_id: str, place: Place, now: datetime) -> t
     if old is None:
         skipped = Skipped(place.cursor, place.cursor, 1, "edit", "its schedule could not be computed")
     elif place.paused:
-        backlog = Backlog(old, place.cursor, now if old.end is None or old.rolls else max(place.cursor, min(now, old.end)))
+        backlog = Backlog(
+            old, place.cursor, now if old.end is None or old.rolls else max(place.cursor, min(now, old.end))
+        )
         why = "the job was paused when its schedule changed"
         skipped = Skipped(backlog.cursor, backlog.last(), backlog.count(), "edit", why)
     else:

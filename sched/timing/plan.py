@@ -18,7 +18,6 @@ from rota.sched.base.stored_words import SERIES
 from rota.sched.timing.backlog import Backlog
 from rota.sched.timing.policies import MISFIRE, MOST_CATCHUP, Overlap
 from rota.sched.timing.ticks import jitter_of, next_tick, nominal_of, nominal_times
-from rota.sched.timing.zones import zone
 lazy from rota.sched.timing.schedule import Schedule
 
 PER_CLAIM = 100
@@ -59,7 +58,7 @@ class NewRun(NamedTuple):
     catchup: whether a later tick is due as well, or the tick is later than its grace.
     missed: the number of ticks that were skipped since the previous run, or that the calendar has rolled into this one. None if
         there are too many to count.
-    nominal: the tick's local date before the roll. None if no calendar has moved it.
+    nominal: the tick's local date before the roll. None if its schedule has no calendar.
     """
 
     at: datetime
@@ -70,11 +69,11 @@ class NewRun(NamedTuple):
 
 def new_run(schedule: Schedule, at: datetime, missed: int | None, *, catchup: bool = False) -> NewRun:
     """Describes the run of a tick. `missed` is the number of ticks that were skipped since the previous run."""
-    if not schedule.rolls:
+    if schedule.calendar is None:
         return NewRun(at, catchup, missed)
-    day = nominal_of(schedule, at).date()
-    moved = day != at.astimezone(zone(schedule.tz)).date()
-    return NewRun(at, catchup, sum_missed(missed, len(nominal_times(schedule, at)) - 1), day if moved else None)
+    return NewRun(
+        at, catchup, sum_missed(missed, len(nominal_times(schedule, at)) - 1), nominal_of(schedule, at).date()
+    )
 
 
 @dataclass(frozen=True, slots=True)

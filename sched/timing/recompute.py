@@ -143,7 +143,9 @@ def corrected(  # noqa: PLR0913, PLR0917 - the state of the job
     ran: as for `after_set_back`.
     """
     new = after_set_back(schedule, tick, now, ran) if back else by_current_rules(schedule, tick, mark, now)
-    if new is None or (new == tick and back):  # without a tick, the mark stays outdated, and the claim ends the schedule
+    if new is None or (
+        new == tick and back
+    ):  # without a tick, the mark stays outdated, and the claim ends the schedule
         return tick, due, mark
     new_due = due if new == tick else due_time(schedule, job_id, new, new)
     return new, new_due, _renewed(schedule, new, mark) if not back else zone_mark(schedule, new) or zone_source().iana

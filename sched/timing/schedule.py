@@ -19,7 +19,7 @@ from rota.sched.timing.cron import parse
 from rota.sched.timing.fields import short_names
 from rota.sched.timing.policies import MISFIRE, DstGap, DstOverlap, Overlap, Roll, misfires, warn_about
 from rota.sched.timing.zones import instant_in, instant_of, zone, zone_names
-lazy from rota.sched.timing.rrule import check, read
+lazy from rota.sched.timing.rrule import read
 lazy from rota.sched.timing.ticks import check_tick_count, first_ticks
 
 _LONGEST = 1_000
@@ -90,7 +90,9 @@ class Schedule:
 
     def __post_init__(self) -> None:
         if sum(getattr(self, kind) is not None for kind in KINDS) != 1:
-            raise UsageError("a schedule has either a cron expression, an interval or a recurrence rule: give one of them")
+            raise UsageError(
+                "a schedule has either a cron expression, an interval or a recurrence rule: give one of them"
+            )
         if isinstance(self.every, str) and (found := _MONTHS.fullmatch(self.every.strip().lower())):
             self._set(every=None, months=int(found[3] or 0) or int(found[1] or 0) * (1 if found[2] else 12))
         for name in ("every", "catchup_window", "grace", "jitter"):
@@ -172,7 +174,9 @@ class Schedule:
         what = " | ".join(self.expressions) or " ".join((self.rrule or f"every {interval}").split())
         parts = [f"{what} {self.tz}" if self.tz != "UTC" or self.cron or self.rrule else what]
         names = ("calendar", "roll", "business_day")
-        return ", ".join(parts + [f"{name.replace('_', ' ')} {value}" for name in names if (value := getattr(self, name))])
+        return ", ".join(
+            parts + [f"{name.replace('_', ' ')} {value}" for name in names if (value := getattr(self, name))]
+        )
 
     def next_ticks(self, count: int, *, after: datetime | None = None) -> list[datetime]:
         """Returns the ticks that this schedule would have if you submitted it at `after`. It needs no store.
@@ -238,7 +242,9 @@ class Schedule:
 
     def _check_business_day(self) -> None:
         if type(self.business_day) is not int or not 1 <= abs(self.business_day) <= 31:
-            raise UsageError(f"business_day is {quoted(self.business_day)}: give 1 to 31, or -1 to -31 to count from the month's end")
+            raise UsageError(
+                f"business_day is {quoted(self.business_day)}: give 1 to 31, or -1 to -31 to count from the month's end"
+            )
         crons = map(parse, self.expressions)
         if (
             any(len(each.dates.values) < 31 or len({day % 7 for day in each.weekdays.values}) < 7 for each in crons)
@@ -262,7 +268,9 @@ class Schedule:
 
     def to_json(self) -> dict[str, Any]:
         """Returns the fields that differ from their defaults. The store keeps this form, and `from_json` reads it."""
-        given = {f.name: getattr(self, f.name) for f in fields(self) if f.compare and getattr(self, f.name) != f.default}
+        given = {
+            f.name: getattr(self, f.name) for f in fields(self) if f.compare and getattr(self, f.name) != f.default
+        }
         return {name: _plain(value) for name, value in given.items()}
 
     @classmethod

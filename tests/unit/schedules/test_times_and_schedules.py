@@ -94,7 +94,7 @@ def test_a_wall_time_and_a_time_zone_make_an_instant(local, expected):
         (lambda: at(NINE, tz="Europe/Paris"), "give a naive datetime"),
         (lambda: at(NINE.replace(tzinfo=None), tz="Europe/Pari"), "did you mean 'Europe/Paris'"),
         (lambda: every(5, tz="Europe/Pari"), "did you mean 'Europe/Paris'"),
-        (lambda: every(5, exclude=["2026-12-25"]), "exclude works only with cron expressions"),
+        (lambda: every(5, exclude=["2026-12-25"]), "exclude needs an interval of whole days"),
         (lambda: cron("0 2 * * *", exclude="2026-12-25"), "give a list of dates"),
         (lambda: cron("0 2 * * *", exclude=["25.12.2026"]), "exclude has '25.12.2026'"),
         (lambda: cron("0 2 * * *", exclude=[NINE]), "give dates such as"),
