@@ -71,7 +71,7 @@ class Rolled:
         """The days whose times run on this open day, in order."""
         if self.roll == "skip":
             return [day]
-        return [*self._closed(day, -_DAY)][::-1] + [day] if self.roll == "next" else [day, *self._closed(day, _DAY)]
+        return sorted([day, *self._closed(day, -_DAY if self.roll == "next" else _DAY)])
 
     def _earliest(self, day: date) -> date:
         """The earliest day on which the times of this day can run."""

@@ -11,7 +11,6 @@ import holidays
 import numpy as np
 import pytest
 from dateutil.relativedelta import relativedelta
-
 from rota import Calendar, Schedule, UsageError, cron, every
 from rota.sched.model.planning import Due, TickPlan
 from rota.sched.timing.edit import Place, amend
@@ -94,7 +93,7 @@ def test_numbered_business_days_agree_with_numpy(seed):
     start = datetime(2029, 1, 31, 9, tzinfo=ZoneInfo(tz))
     schedule = rng.choice([cron("0 9 * * *", **policies), every("1mo", start=start, **policies)])
     months = np.arange("2030-01", "2040-01", dtype="datetime64[M]")
-    begins = (months if number > 0 else months + 1).astype("datetime64[D]")
+    begins = (months if number > 0 else months + np.timedelta64(1, "M")).astype("datetime64[D]")
     days = np.busday_offset(begins, number - (number > 0), "forward", busdaycal=oracle)
     expected = days[days.astype("datetime64[M]") == months].tolist()
     assert ten_years(schedule) == [datetime.combine(day, time(9), ZoneInfo(tz)) for day in expected]
