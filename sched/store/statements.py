@@ -26,6 +26,7 @@ lazy from rota.sched.store.common.limits.renew_gates import Progress
 lazy from rota.sched.store.common.needs.waiters import Counted
 lazy from rota.sched.store.common.needs.waiters import Place as EdgeKey
 lazy from rota.sched.store.common.overdue import Expecting
+lazy from rota.sched.store.common.sweep_calendars import Cursor
 lazy from rota.sched.store.table_names import Table
 lazy from rota.sched.store.transaction import Query, Steps, Transaction
 lazy from rota.sched.store.views import Filter, Row, RowKind
@@ -33,6 +34,9 @@ lazy from rota.sched.store.views import Filter, Row, RowKind
 
 class Statements(Protocol):
     """The small operations on the database, by the rule that needs them."""
+
+    prefix: str
+    """The beginning of each table's name in SQL."""
 
     # For changes of jobs (`common/changes`).
 
@@ -702,6 +706,26 @@ class Statements(Protocol):
 
     def revive_signals(self, ids: Sequence[str]) -> Steps[None]:
         """Lets the unread start signals of these redriven jobs follow their keys again."""
+
+    # For calendars (`common/calendars.py` and `common/sweep_calendars.py`).
+
+    def hold_calendars(self, names: Sequence[str]) -> Steps[list[Any]]:
+        """Returns the name and definition of stored calendars. Nobody can delete them until the transaction ends."""
+
+    def write_calendar(self, name: str, definition: str) -> Steps[None]:
+        """Adds or replaces a calendar."""
+
+    def used_calendars(self) -> Steps[list[str]]:
+        """The calendars and codes that schedules name."""
+
+    def cursors_of(self, calendar: str, without: str | None, after: str | None, most: int) -> Steps[list[Cursor]]:
+        """The schedules of a calendar in the order of their ids, after the id `after`. It locks none.
+
+        without: leave out those whose mark contains this text.
+        """
+
+    def move_cursors(self, moves: Sequence[tuple[Cursor, Cursor]]) -> Steps[set[str]]:
+        """Replaces old cursors by new ones, and returns their ids. Skips schedules that are locked, or have changed."""
 
     # Erases a tenant (`common/erase.py`).
 

@@ -31,6 +31,7 @@ _OF_JOBS = (
         "run_start",
         "pause",
         "ended_schedule",
+        "calendar",
     ),
     *("former_name", "former_key", "applied_schedule", "replaced_job", "key_runner", "latest_start", "regating"),
     *("mailbox_lease", "mailbox_binding", "mailbox_letter"),

@@ -50,7 +50,7 @@ create table rota.job (
                                             -- `limit`: the end of one of the schedule's runs; null if it waits only for its time
   runs_left integer,                        -- ticks that may still become runs; null for any number
   missed integer default 0,                 -- ticks skipped since the last one that became a run; null if too many to count
-  zone_data text collate "C",               -- the IANA release that computed scheduled_for, and the UTC offset at that time
+  zone_data text collate "C",               -- the zone rules and the calendar that computed scheduled_for (sched/timing/recompute.py)
   ahead timestamptz[],                      -- two times; the ticks between them have run early, while the server's clock was ahead
   -- What happened to it.
   created_at timestamptz not null,
@@ -75,7 +75,8 @@ create index job_waiting on rota.job (waits_for, queue) where waits_for is not n
 create index job_tenant on rota.job (tenant, id) where tenant is not null;
 create index job_paused on rota.job (queue) where paused;
 create index job_expect on rota.job (id) where policy ? 'expect';
-create index job_zone_data on rota.job (coalesce(zone_data, '')) where schedule ? 'cron' and schedule ? 'tz';
+create index job_zone_data on rota.job (coalesce(zone_data, '')) where schedule ? 'tz';
+create index job_calendar on rota.job ((schedule ->> 'calendar'), id) where schedule ? 'calendar';
 create unique index job_name on rota.job (name, coalesce(tenant, '')) where name is not null;
 
 create table rota.run (
@@ -238,6 +239,11 @@ create table rota.ended_schedule (          -- schedules that have left `job`, f
 );
 create index ended_schedule_ended on rota.ended_schedule (ended_at);
 create index ended_schedule_tenant on rota.ended_schedule (tenant, ended_at) where tenant is not null;
+
+create table rota.calendar (                -- the calendars that schedules can name, besides the codes of the package `holidays`
+  name text primary key,
+  definition text not null                  -- JSON: its base, its closed and open days, and its weekend
+);
 
 create table rota.run_checkpoint (          -- the latest checkpoint that a block has committed for a tick; it outlasts a death
   job_id uuid not null,
@@ -674,7 +680,7 @@ create index signal_unread on rota.signal (job_id) where follows and taken_by is
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0910');
+insert into rota.migration values ('0911');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (amqp_user, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

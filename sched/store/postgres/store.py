@@ -45,6 +45,7 @@ lazy from rota.sched.store.postgres.jobs import (
     apply,
     backfill,
     begin_and_end,
+    calendars,
     changes,
     claim,
     earlier,
@@ -493,6 +494,13 @@ class PostgresStore(Base):
     write_expected = static(lambda: overdue.write_expected)
     add_overdue_events = static(lambda: overdue.add_overdue_events)
 
+    hold_calendars = static(lambda: calendars.hold_calendars)
+    write_calendar = static(lambda: calendars.write_calendar)
+    used_calendars = static(lambda: calendars.used_calendars)
+    cursors_of = static(lambda: calendars.cursors_of)
+    move_cursors = static(lambda: calendars.move_cursors)
+
+    prefix = "rota."
     tables = static(lambda: erase.tables)
     query = static(lambda: erase.query)
     drop_guards = static(lambda: erase.drop_guards)

@@ -146,6 +146,7 @@ def redefine(store: Base, job_id: str, columns: Mapping[str, Any]) -> Steps[None
     changed = {
         **columns,
         "schedule": t.json_text(columns["schedule"]),
+        "calendar": (columns["schedule"] or {}).get("calendar"),
         **to_columns(columns["policy"]),
         "scheduled_for": rfc3339(columns["scheduled_for"]),
         "next_run_at": sa.case((_j.next_run_at.is_not(None), due if queue == columns["queue"] else max(due, now))),

@@ -52,6 +52,7 @@ lazy from rota.sched.store.sql import (
     apply,
     backfill,
     begin_and_end,
+    calendars,
     changes,
     claim,
     erase,
@@ -503,6 +504,13 @@ class SqlStore(Base):
     write_expected = static(lambda: overdue.write_expected)
     add_overdue_events = method(lambda: overdue.add_overdue_events)
 
+    hold_calendars = static(lambda: calendars.hold_calendars)
+    write_calendar = method(lambda: calendars.write_calendar)
+    used_calendars = static(lambda: calendars.used_calendars)
+    cursors_of = static(lambda: calendars.cursors_of)
+    move_cursors = method(lambda: calendars.move_cursors)
+
+    prefix = "rota_"
     tables = static(lambda: erase.tables)
     query = static(lambda: erase.query)
     drop_guards = static(lambda: erase.drop_guards)

@@ -265,5 +265,6 @@ def job_row(job: NewJob, now: str) -> dict[str, Any]:
         "scheduled_for": rfc3339(first),
         "next_run_at": max(rfc3339(due), now),
         "runs_left": job.when.max_runs,
+        "calendar": job.when.to_json().get("calendar"),
         "zone_data": mark,
     }

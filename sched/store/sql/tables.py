@@ -39,7 +39,7 @@ _HASH = 36
 _JSON = sa.Text().with_variant(LONGTEXT(), "mysql", "mariadb")
 _TYPES = {
     **dict.fromkeys(("job_id", "id", "waiter", "member", "replacement", "after_job", "predecessor"), sa.String(36)),
-    **dict.fromkeys(("name", "app", "queue", "tenant", "name_scope"), sa.String(110)),
+    **dict.fromkeys(("name", "app", "queue", "tenant", "name_scope", "calendar"), sa.String(110)),
     **dict.fromkeys(("state", "outcome", "needs", "waits_for"), sa.String(20)),
     **dict.fromkeys(("step_name", "signal_name", "signal_key", "taken_by", "order_key", "call_of"), sa.String(200)),
     "call_id": sa.String(36),
@@ -177,8 +177,9 @@ job = _table(
     "id",
     _JOB_REQUIRED,
     f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left zone_data ahead"
-    " members_paused changes needs missed runs next_run_at waits_for name_scope",
+    " members_paused changes needs missed runs next_run_at waits_for name_scope calendar",
     _by_tenant("job", "id"),
+    sa.Index("rota_job_calendar", "calendar", "id", sqlite_where=sa.text("calendar is not null")),
     sa.Index("rota_job_due", "queue", "is_schedule", "paused", "waits_for", "next_run_at"),
     sa.UniqueConstraint("name", "name_scope", name="rota_job_name"),
     sa.CheckConstraint("needs is null or next_run_at is null", "rota_job_waits_for_others"),
@@ -186,6 +187,7 @@ job = _table(
 """Jobs that have not ended.
 
 `name_scope` is the tenant of a job with a name, and empty if it has none. A unique index would ignore a null.
+`calendar` repeats the name in `schedule`, for the index.
 `ahead` has the first and the last tick that already ran before the clock was set back.
 `sched/store/postgres/schema.sql` explains `next_run_at` and `waits_for`.
 """
@@ -227,6 +229,8 @@ ended_schedule = _table(
     _by_tenant("ended_schedule", "ended_at"),
 )
 """The schedules that have left `job`, for as long as the store has one of their runs."""
+calendar = _table("calendar", "name", "definition")
+"""The calendars that schedules can name, besides the codes of the package `holidays`."""
 expected = _table("expected", "job_id", "expect since", "overdue_at")
 """The schedules that have to succeed within some time (`expect`), and since when each is overdue, if it is."""
 need = _table(

@@ -53,7 +53,7 @@ def test_the_tables_of_the_sql_store_have_the_listed_columns():
 def test_both_stores_have_the_same_columns_for_a_job(store_url):
     with psycopg.connect(store_url) as db:
         postgres = {column.name for column in db.execute("select * from rota.job").description}
-    assert postgres ^ {*tables.job.c.keys()} == {"part", "is_schedule", "json_order", "name_scope"}, REMEDY
+    assert postgres ^ {*tables.job.c.keys()} == {"part", "is_schedule", "json_order", "name_scope", "calendar"}, REMEDY
 
 
 def test_the_types_of_rows_have_the_listed_columns():

@@ -24,7 +24,7 @@ lazy from rota.sched.store.protocol import AsyncLink
 
 PORTION = 500
 
-OLD_RULES = "j.schedule ? 'cron' and j.schedule ? 'tz' and coalesce(j.zone_data, '') < %(release)s"
+OLD_RULES = "j.schedule ? 'tz' and coalesce(j.zone_data, '') < %(release)s"
 """Selects jobs whose next tick was computed with older zone rules than this process has. The index job_zone_data serves it."""
 
 _COLUMNS = "j.id::text, j.name, j.schedule, j.scheduled_for, j.next_run_at, j.zone_data, clock_timestamp()"

@@ -1,0 +1,118 @@
+"""Stored calendars. Every store uses these transactions.
+
+A schedule stores only the name of its calendar. To compute ticks, it has to be *bound* to the calendar's definition.
+Codes such as "US" need no store.
+"""
+# ruff: noqa: S608 - only the prefix of the tables is formatted into the SQL
+
+import json
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from functools import lru_cache
+from itertools import batched
+from typing import Any
+
+from rota.sched.base.errors import Conflict, NotFound, UsageError
+from rota.sched.store.transaction import Steps, transaction
+from rota.sched.timing.calendars import Calendar, check_own_name, unknown
+lazy from rota.sched.store.protocol import Store
+lazy from rota.sched.timing.schedule import Schedule
+
+_PORTION = 250
+"""The most names in one statement."""
+_NAMED = 3
+"""The most schedules that an error names."""
+
+
+@lru_cache(maxsize=1024)
+def _parsed(name: str, definition: str) -> Calendar:
+    return Calendar.from_json(name, json.loads(definition))
+
+
+def _by_name(rows: Iterable[Any]) -> dict[str, Calendar]:
+    """Leaves out calendars that this process cannot read, so that they stop only their own schedules."""
+    found = {}
+    for name, definition in rows:
+        with suppress(UsageError, ValueError):
+            found[name] = _parsed(name, definition)
+    return found
+
+
+def _rows(store: Store, names: Sequence[str]) -> Steps[list[Any]]:
+    sql = f"select name, definition from {store.prefix}calendar where name in :names"
+    rows = []
+    for some in batched(names, _PORTION, strict=False):
+        rows += yield store.query(sql, names=some)
+    return rows
+
+
+def read_calendars(store: Store, names: Iterable[str | None]) -> Steps[dict[str, Calendar]]:
+    """The stored calendars that have these names. Without a name, it runs no statement."""
+    return _by_name((yield from _rows(store, sorted({name for name in names if name}))))
+
+
+def stored_names(store: Store) -> Steps[list[str]]:
+    return sorted(name for (name,) in (yield store.query(f"select name from {store.prefix}calendar")))
+
+
+def bound(store: Store, schedule: Schedule) -> Steps[Schedule]:
+    """Binds a schedule to its stored calendar, to read its ticks. Raises UsageError if there is no such calendar."""
+    if (name := schedule.own_calendar) is None:
+        return schedule
+    return (yield from _using(store, schedule, (yield from _rows(store, [name]))))
+
+
+def held(store: Store, schedule: Schedule) -> Steps[Schedule]:
+    """Like `bound`, for a schedule that is about to be stored. Nobody can delete the calendar until the transaction ends."""
+    if (name := schedule.own_calendar) is None:
+        return schedule
+    return (yield from _using(store, schedule, (yield from store.hold_calendars([name]))))
+
+
+def _using(store: Store, schedule: Schedule, rows: Sequence[Any]) -> Steps[Schedule]:
+    if not rows:
+        raise unknown(str(schedule.own_calendar), (yield from stored_names(store)))
+    return schedule.using(_parsed(*rows[0]))
+
+
+@transaction(reads=True)
+def all_calendars(store: Store) -> Steps[list[Calendar]]:
+    rows = yield store.query(f"select name, definition from {store.prefix}calendar")
+    return [_parsed(name, definition) for name, definition in sorted(map(tuple, rows))]
+
+
+@transaction(reads=True)
+def one_calendar(store: Store, name: str) -> Steps[Calendar]:
+    if rows := (yield from _rows(store, [name])):
+        return _parsed(*rows[0])
+    raise NotFound(str(unknown(name, (yield from stored_names(store)))))
+
+
+def write_calendar(store: Store, calendar: Calendar) -> Steps[bool]:
+    """Stores a calendar, and returns whether that has changed anything. `sweep_calendars.py` then moves its ticks."""
+    check_own_name(calendar.name)
+    if (yield from read_calendars(store, [calendar.name])).get(calendar.name) == calendar:
+        return False
+    yield from store.write_calendar(calendar.name, json.dumps(calendar.to_json()))
+    return True
+
+
+@transaction(pinned=True)
+def delete_calendar(store: Store, name: str, *, repeated: bool = False) -> Steps[None]:
+    """Deletes a calendar that no schedule uses.
+
+    The delete waits for the transactions that hold the calendar. So only the second check sees their schedules.
+    """
+    if not (yield from _rows(store, [name])) and not repeated:
+        raise NotFound(f"there is no stored calendar {name!r}: `rota calendars` lists them")
+    yield from _refuse_if_used(store, name)
+    yield store.query(f"delete from {store.prefix}calendar where name = :name", name=name)
+    yield from _refuse_if_used(store, name)
+
+
+def _refuse_if_used(store: Store, name: str) -> Steps[None]:
+    if users := [each.name or each.id for each in (yield from store.cursors_of(name, None, None, _NAMED + 1))]:
+        listed = ", ".join(users[:_NAMED]) + " and others" * (len(users) > _NAMED)
+        raise Conflict(
+            f"calendar {name!r} is in use by {listed}: first cancel its schedules, or give them another calendar"
+        )
