@@ -31,6 +31,7 @@ BENCHES = (
     "churn",
     "brokers",
     "history",
+    "calendars",
     "tenants",
     "redrive",
     "submit_file",

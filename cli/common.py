@@ -42,6 +42,8 @@ AFTER_CTRL_C = {
     **dict.fromkeys(("apply", "pause", "resume", "migrate", "import crontab", "import celery-beat"), _REPEAT),
     **dict.fromkeys(("approve", "deny", "erase"), _REPEAT),
     **dict.fromkeys(("limits set", "limits unset", "limits pause", "limits resume"), "`rota limits list` shows it"),
+    **dict.fromkeys(("calendars set", "calendars add"), _REPEAT),
+    "calendars delete": "`rota calendars list` shows it",
     **dict.fromkeys(("access allow", "access revoke"), "`rota access list` shows it"),
     **dict.fromkeys(("parked replay", "parked drop"), "`rota parked list` shows what is left"),
     **dict.fromkeys(("update", "trigger", "retry", "signal"), "check the job with `rota show` before you try again"),

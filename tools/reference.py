@@ -95,6 +95,7 @@ GROUPS = (
 )
 SIBLINGS = {
     "rota access revoke": "rota access allow",
+    "rota calendars add": "rota calendars set",
     "rota limits resume": "rota limits pause",
     "rota limits set": "rota limits pause",
     "rota limits unset": "rota limits pause",

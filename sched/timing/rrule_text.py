@@ -89,9 +89,8 @@ def read(text: str, start: datetime | None, tz: str | None) -> Given:
             raise UsageError(f"rrule has DTSTART {rfc3339(own)}, and another start is given: give only one of them")
         start = own
     tz = tz or "UTC"
-    parts = _parts(rule)
-    _rule(parts)
-    rule = ";".join(f"{name}={parts[name]}" for name in _PARTS if name in parts)
+    if not excluded:
+        return Given(rule, start, tz, ())
     dates = {_time(value, "EXDATE").date().isoformat() for value, _ in excluded if "T" not in value}
     if times := {_local(value, named, tz) for value, named in excluded if "T" in value}:
         rule += "\nEXDATE:" + ",".join(re.sub("[-:]", "", time.isoformat()) for time in sorted(times))
@@ -106,8 +105,9 @@ def parse(rule: str) -> Rule:
     return found._replace(exdate=frozenset(_time(time, "EXDATE") for time in times.split(","))) if times else found
 
 
+@lru_cache(maxsize=32_768)
 def _lines(text: str) -> tuple[str, tuple[str, str | None] | None, list[tuple[str, str | None]]]:
-    """Returns the rule, DTSTART and all values of EXDATE. Each time comes with the zone that its line names."""
+    """Returns the canonical rule, DTSTART and all values of EXDATE. Each time comes with the zone that its line names."""
     found: dict[str, list[tuple[str, str | None]]] = {"RRULE": [], "DTSTART": [], "EXDATE": []}
     for folded in re.split(_BREAK, text):
         line = re.sub(r"\n[ \t]*|\r|\\[rn]", "", folded).strip()
@@ -125,7 +125,10 @@ def _lines(text: str) -> tuple[str, tuple[str, str | None] | None, list[tuple[st
     for name in ("RRULE", "DTSTART"):
         if len(found[name]) > 1:
             raise UsageError(f"rrule has {len(found[name])} lines {name}: give one, and a schedule for each other")
-    return found["RRULE"][0][0], next(iter(found["DTSTART"]), None), found["EXDATE"]
+    parts = _parts(found["RRULE"][0][0])
+    rule = ";".join(f"{name}={parts[name]}" for name in _PARTS if name in parts)
+    parse(rule)
+    return rule, next(iter(found["DTSTART"]), None), found["EXDATE"]
 
 
 def _zone(name: str) -> str:

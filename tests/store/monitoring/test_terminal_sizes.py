@@ -119,6 +119,8 @@ def test_each_command_reads_or_has_a_remedy_for_ctrl_c():
     names = {each.name for each in app.registered_commands}
     for group in app.registered_groups:
         names |= {
-            f"{group.name} {each.name}" for each in group.typer_instance.registered_commands if each.name != "list"
+            f"{group.name} {each.name}"
+            for each in group.typer_instance.registered_commands
+            if each.name not in {"list", "show"}
         }
     assert names - {*reading.split(), *own.split()} == common.AFTER_CTRL_C.keys()
