@@ -57,6 +57,7 @@ class Action(NamedTuple):
         return self.on.format(subject) if self.on else f"{self.title} {subject}"
 
 
+_WITH_DEFAULT = ("tz", "misfire", "overlap", "calendar", "roll", "business-day")
 _DEAD = (*RUN_FILTERS, "limit")
 ACTIONS: dict[str, Action] = {
     "pause": Action(
@@ -113,9 +114,13 @@ ACTIONS: dict[str, Action] = {
         "Edit",
         "Only the fields that you edit are changed. If you move the time, the current day, week or month keeps its one run.",
         [
-            Input("cron", "Cron expression"),
-            Input("every", "Interval", hint="such as 30s, 5m or 26h"),
+            Input("cron", "Cron expression", hint="separate several with ;"),
+            Input("every", "Interval", hint="such as 30s, 5m, 26h or 1mo"),
+            Input("rrule", "Recurrence rule", kind="textarea"),
             Input("tz", "Time zone"),
+            Input("calendar", "Calendar", hint="a code such as DE-BE, or your own calendar"),
+            Input("roll", "Ticks on closed days", hint="previous, next or skip"),
+            Input("business-day", "Business day of the month", hint="such as 3, or -1 for the last"),
             Input("at", "Time", hint="such as 2026-12-01T09:00:00+01:00"),
             Input("misfire", "Missed ticks", hint="run_latest, run_all or skip"),
             Input("overlap", "Overlap", hint="allow, skip, wait or cancel_other"),
@@ -224,9 +229,12 @@ def command(action: Action, form: Mapping[str, str]) -> list[str]:
         if value.strip() == before.strip():
             continue
         if not value.strip():
-            default = ", or none for the default" if name in {"tz", "misfire", "overlap"} else ""
+            default = ", or none for the default" if name in _WITH_DEFAULT else ""
             raise UsageError(f"the field {name} is empty: give a value{default}")
-        words.append(f"--{name}" if name in flags else option(name, value))
+        if name == "cron":
+            words += (option(name, each.strip()) for each in value.strip().removesuffix(";").split(";"))
+        else:
+            words.append(f"--{name}" if name in flags else option(name, value))
     for name in action.arguments:
         if not form.get(name, "").strip():
             raise UsageError(f"the field {name} is empty: give a value")

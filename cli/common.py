@@ -216,7 +216,8 @@ def _as_typed(message: str, line: typer.Context) -> str:
         found = re.match(rf"(when\.|Retry )?({name}|ROTA_{name.upper()})(?= (is|has) )", message)
         if found and (found[1] or option != f"--{name.replace('_', '-')}"):  # the user has never seen that name
             return option + message[found.end() :]
-        if found or (name in {"tz", "cron"} and repr(value) in message):
+        words = value if isinstance(value, list | tuple) else [value]
+        if found or (name in {"tz", "cron"} and any(repr(word) in message for word in words)):
             return f"{message} (option {option})"
     return message
 

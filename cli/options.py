@@ -187,16 +187,22 @@ REASON = {"reason": Annotated[text("The reason, for the record of the job or the
 
 # The options that define a job. `submit`, `update` and files of jobs share them.
 
-WHOLE = ("max_runs", "catchup_limit", "attempts")
+WHOLE = ("max_runs", "catchup_limit", "attempts", "business_day")
 """The options that take a whole number or `none`."""
-KINDS = ("at", "after", "cron", "every")
+RECURRING = ("cron", "every", "rrule")
+KINDS = ("at", "after", *RECURRING)
+CALENDAR = ("calendar", "roll", "business_day")
 
 DEFINITION = {
     "at": text("Run once, at this time: RFC 3339 with an offset, or without one and with --tz.", "T"),
     "after": text("Run once, after this delay: 90s, 5m, 26h.", "D", "--in"),
-    "cron": text("Run on this cron expression.", "EXPR"),
-    "tz": text("IANA time zone of --cron (default: UTC), of --at, or of --every with whole days.", "ZONE"),
-    "every": text("Run at this interval: 30s, 5m, 26h.", "D"),
+    "cron": repeated("Run on this cron expression. Repeatable.", "EXPR"),
+    "tz": text("IANA time zone of --cron or --rrule (default: UTC), of --at, or of --every with days or months.", "ZONE"),
+    "every": text("Run at this interval: 30s, 5m, 26h, 1mo.", "D"),
+    "rrule": text("Run on this recurrence rule of RFC 5545, such as FREQ=MONTHLY;BYDAY=2TU.", "RULE"),
+    "calendar": text("Run only on the business days of this calendar: a code such as DE-BE, or your own.", "NAME"),
+    "roll": text("Where a tick goes if the calendar is closed on its day: previous, next or skip.", "POLICY"),
+    "business_day": text("Run only on this business day of each month. -1 is the last.", "N"),
     "misfire": text(f"Which missed ticks run after an outage: {misfires()}.", "POLICY"),
     "overlap": text("Action if an earlier run of the job has not ended: allow, skip, wait or cancel_other.", "POLICY"),
     "max_runs": text("End the schedule after N runs, not counting triggers and backfills.", "N"),
@@ -208,7 +214,7 @@ DEFINITION = {
     "dst_overlap": text("Action if the local time occurs twice: first, last, both or skip.", "POLICY"),
     "start": text("Run no tick that lies before this time (RFC 3339).", "T"),
     "end": text("Run no tick that lies after this time (RFC 3339).", "T"),
-    "exclude": repeated("With --cron, run no tick of this date. Repeatable.", "DATE"),
+    "exclude": repeated("Run no tick of this date. Repeatable.", "DATE"),
     "attempts": text("Maximum number of attempts, counted again after a step. Default: the handler's.", "N"),
     "retry_for": text("Plan no retry for later than this after the due time. The run is dead instead.", "D"),
     "timeout": text("Time limit of each attempt. Default: the handler's.", "D"),
@@ -229,13 +235,15 @@ def given(options: dict[str, Any]) -> dict[str, Any]:
     values = {name: _value(name, value) for name, value in options.items() if value}
     retry = {name: values.pop(name) for name in ("attempts", "retry_for") if name in values}
     if sum(name in values for name in KINDS) > 1:
-        raise UsageError("--at, --in, --cron and --every exclude each other: give one")
+        raise UsageError("--at, --in, --cron, --every and --rrule exclude each other: give one")
     return {**values, **({"retry": retry} if retry else {})}
 
 
 def _value(name: str, value: Any) -> Any:
     if value in ("none", ["none"]):
         return None
+    if name == "cron" and isinstance(value, list) and len(value) == 1:
+        return value[0]
     try:
         return int(value) if name in WHOLE else value
     except ValueError:
@@ -245,7 +253,7 @@ def _value(name: str, value: Any) -> Any:
 
 def defined(definition: dict[str, Any]) -> tuple[When, dict[str, Any]]:
     """Returns the time or schedule of a new job, and the options of its policy."""
-    if kind := next((name for name in KINDS if definition.get(name) == "none"), None):
+    if kind := next((name for name in KINDS if definition.get(name) in ("none", ["none"])), None):
         option = "--in" if kind == "after" else f"--{kind}"
         raise UsageError(f"{option} is 'none': give a value, or leave it out to run the job now")
     values = {name: value for name, value in given(definition).items() if value is not None}
@@ -254,9 +262,9 @@ def defined(definition: dict[str, Any]) -> tuple[When, dict[str, Any]]:
 
 
 def when_of(values: dict[str, Any]) -> When:
-
     if values and not values.keys() & set(KINDS):
-        raise UsageError(f"--{next(iter(values)).replace('_', '-')} applies only to schedules: give --cron or --every")
+        option = f"--{next(iter(values)).replace('_', '-')}"
+        raise UsageError(f"{option} applies only to schedules: give --cron, --every or --rrule")
     return when_from_json(values)
 
 

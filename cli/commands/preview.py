@@ -1,4 +1,4 @@
-"""`rota preview` prints the fires of a schedule, and compares policies for clock changes and outages. It needs no store."""
+"""`rota preview` prints the fires of a schedule, and compares policies for clock changes and outages."""
 
 import json
 import re
@@ -10,16 +10,19 @@ from typing import Annotated, Any
 from uuid import UUID
 
 import typer
+from rota.cli import common
 from rota.cli.common import command
 from rota.cli.files import text_files
-from rota.cli.options import DEFINITION, ENCODING, flag, given, text
+from rota.cli.options import CALENDAR, DEFINITION, ENCODING, RECURRING, flag, given, repeated, text
 from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import count_text, rfc3339, seconds
 from rota.sched.base.errors import RotaError, UsageError
 lazy from rota.cli.render import output
+lazy from rota.sched.store.common.calendars import bound
 lazy from rota.sched.timing.advice import advice, exclusion_advice
+lazy from rota.sched.timing.calendars import unknown
 lazy from rota.sched.timing.compare import ClockChange, clock_changes, outage
-lazy from rota.sched.timing.schedule import Schedule, in_local_time
+lazy from rota.sched.timing.schedule import Schedule, when_from_json
 lazy from rota.sched.timing.ticks import Fire, fires, jitter_of
 lazy from rota.sched.timing.zones import instant_in, zone, zone_source
 
@@ -29,12 +32,18 @@ lazy from rota.sched.timing.zones import instant_in, zone, zone_source
     "rota preview '30 2 * * *' --tz Europe/Paris --around-dst",
     "rota preview '*/10 * * * *' --outage 1d --catchup-limit 20",
     "rota preview --every 2w --start '2030-01-07 09:00 Europe/Paris'",
+    "rota preview '0 17 L * *' --tz Europe/Berlin --calendar DE-BE --roll previous",
+    "rota preview --rrule 'FREQ=MONTHLY;BYDAY=2TU' --start '2030-01-01 09:00 Europe/Paris'",
     "rota preview --batch crons.jsonl",
     options={
         "after": text("Start after this time (RFC 3339, or a date). Default: now.", "T"),
         "batch": text("Read expressions from a file of JSON lines with expr, tz and after. - is stdin.", "FILE"),
         **ENCODING,
+        "cron": repeated("Preview this cron expression, instead of EXPR. Repeatable.", "EXPR"),
         "every": text("Preview this interval instead of a cron expression.", "D"),
+        "rrule": text("Preview this recurrence rule of RFC 5545 instead of a cron expression.", "RULE"),
+        **{name: DEFINITION[name] for name in CALENDAR},
+        "store": text("The store that has your own --calendar. Default: as for other commands.", "URL"),
         **{name: DEFINITION[name] for name in ("tz", "dst_gap", "dst_overlap", "start", "end", "exclude", "max_runs")},
         "jitter": text("Also print the due times with this jitter. Needs --job.", "D"),
         "job": text("The full id of the job for --jitter.", "UUID"),
@@ -50,24 +59,27 @@ def preview(
     count: Annotated[int, typer.Option(metavar="N", min=1, max=1000, help="The number of fire times to print.")] = 5,
     **how: Any,
 ) -> None:
-    """Print the next times at which a cron expression or an interval fires.
+    """Print the next times at which a cron expression, an interval or a recurrence rule fires.
 
-    The times are local and in UTC, with a note if a clock change affects them. This command needs no store.
+    The times are local and in UTC, with a note if a holiday or a clock change affects them. This command needs a store only for
+    your own calendars.
 
     With --batch, options such as --tz and --after apply to each line that does not set the same field itself.
     """
-    if sum(each is not None for each in (expr, batch, how.get("every"))) != 1:
+    # `given` takes `after` for a submit's delay, which excludes a schedule.
+    times = {name: value for name in RECURRING if (value := how.pop(name))}
+    if len(times) + (expr is not None) + (batch is not None) != 1:
         raise UsageError(
-            "give an expression, --every or --batch FILE: rota preview '*/15 9-17 * * mon-fri' --tz Europe/Paris"
+            "give an expression, --cron, --every, --rrule or --batch FILE, and only one of them: "
+            "rota preview '*/15 9-17 * * mon-fri' --tz Europe/Paris"
         )
-    every = how.pop("every")  # `given` takes `after` for a submit's delay, which excludes an interval
     options = {name: value for name, value in given(how).items() if value is not None}
     if batch is not None:
         answer_batch(batch, count, encoding, **options)
     elif encoding is not None:
         raise UsageError("--encoding works only with --batch: leave it out")
     else:
-        show_schedule(count, cron=expr, every=every, **options)
+        show_schedule(count, **(times or {"cron": expr}), **options)
 
 
 def show_schedule(
@@ -77,6 +89,7 @@ def show_schedule(
     job: str | None = None,
     outage: str | None = None,
     around_dst: bool = False,
+    store: str | None = None,
     **policies: Any,
 ) -> None:
     """Prints the next fires of a schedule, its fires near clock changes, or the effect of an outage."""
@@ -84,14 +97,28 @@ def show_schedule(
         raise UsageError("--jitter and --job belong together, because jitter depends on the job's id: give both")
     if "jitter" in policies and (outage is not None or around_dst):
         raise UsageError("--outage and --around-dst show ticks without jitter: leave out --jitter and --job")
-    schedule = in_local_time(Schedule(**policies), None if "tz" in policies else policies.get("start"))
+    schedule = when_from_json(policies)
+    assert isinstance(schedule, Schedule)
+    schedule = _with_calendar(schedule, store)
     begin = datetime.now(UTC) if after is None else instant_in(after, "after", schedule.tz)
     if outage is not None:
         _show_outage(schedule, begin, seconds(outage, "--outage"))
     elif around_dst:
-        _show_changes(schedule, begin, count)
+        _show_changes(schedule.anchored(begin), begin, count)
     else:
-        _show_fires(schedule, begin, count, job)
+        _show_fires(schedule.anchored(begin), begin, count, job)
+
+
+def _with_calendar(schedule: Schedule, store: str | None) -> Schedule:
+    """Reads the schedule's calendar from the store, if it is one of the user's own."""
+    if (name := schedule.own_calendar) is None:
+        return schedule
+    try:
+        client = common.client(store)
+    except UsageError as error:
+        raise UsageError(f"{unknown(name, ())}. For a calendar of your own, Rota needs the store: {error}") from None
+    with client:
+        return client.run(bound(client.store, schedule))
 
 
 def _show_fires(schedule: Schedule, after: datetime, count: int, job: str | None) -> None:
@@ -151,7 +178,7 @@ def _change_as_json(change: ClockChange) -> dict[str, Any]:
 def _show_outage(schedule: Schedule, until: datetime, length: float) -> None:
     """Prints the ticks that each misfire policy would run or skip after an outage of `length` seconds."""
     since = until - timedelta(seconds=length)
-    count, plans = outage(schedule, since, until)
+    count, plans = outage(schedule.anchored(since), since, until)
     policies: dict[str, Any] = {}
     rows = []
     for misfire, plan in plans.items():
@@ -176,7 +203,7 @@ def _second(at: datetime) -> str:
 
 # --batch answers each JSON line of a file with a JSON line, in the same order.
 
-OPTIONS = ("tz", "after", "start", "end", "exclude", "max_runs", "dst_gap", "dst_overlap")
+OPTIONS = ("tz", "after", "start", "end", "exclude", "max_runs", "dst_gap", "dst_overlap", *CALENDAR)
 """The options that apply to a batch. A line can have a key of the same name, which wins."""
 _KEYS = ("expr", "count", *OPTIONS)
 _MEANT = {
@@ -192,9 +219,10 @@ _MEANT = {
 
 def answer_batch(file: str, count: int, encoding: str | None = None, **options: Any) -> None:
     """Prints the fires for each JSON line in a file. `-` is stdin. Raises UsageError for an option that is invalid."""
-    if other := sorted(options.keys() - set(OPTIONS)):
+    if other := sorted(options.keys() - {*OPTIONS, "store"}):
         raise UsageError(f"--{other[0].replace('_', '-')} does not work with --batch: give one expression instead")
-    _fires({"expr": "@daily", "count": 1, **options})
+    # Only a line can complete a calendar's options, such as --roll for the calendars that the lines name.
+    _fires({"expr": "@daily", "count": 1, **{name: options[name] for name in options.keys() - set(CALENDAR)}})
     empty = True
     for number, line in enumerate(text_files.lines(file, encoding, strict=False), 1):
         if line.strip():
@@ -247,9 +275,9 @@ def _check_unlike(written: str, key: str) -> None:
 
 
 def _fires(row: dict[str, Any]) -> list[str]:
-    count, after = row.pop("count"), row.pop("after", None)
+    count, after, store = row.pop("count"), row.pop("after", None), row.pop("store", None)
     if isinstance(count, str) and count.strip().isdecimal():
         count = int(count)
-    schedule = Schedule(cron=row.pop("expr"), **row)
+    schedule = _with_calendar(Schedule(cron=row.pop("expr"), **row), store)
     begin = None if after is None else instant_in(after, "after", schedule.tz)
     return [*map(_second, schedule.next_ticks(count, after=begin))]

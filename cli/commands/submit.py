@@ -77,6 +77,7 @@ NEEDS = {
     "rota submit refresh --at 2026-12-01T09:00:00+01:00",
     "rota submit refresh --at 2026-12-01T09:00 --tz Europe/Paris",
     "rota submit refresh --cron '0 2 * * *' --tz Europe/Paris --name nightly-refresh",
+    "rota submit refresh --cron '0 17 L * *' --tz Europe/Berlin --calendar DE-BE --roll previous",
     "rota submit send_invoice --file invoices.csv",
     "rota submit ship --needs paid-7 --needs packed-7",
     "rota submit report --needs-file invoices.csv --needs-handler send_invoice --key report-7",
@@ -254,7 +255,7 @@ def _described(ref: JobRef) -> dict[str, Any]:
 def update(client: Client, job: str | None, name: str | None, queue: str | None, **definition: Any) -> None:
     """Change a stored job.
 
-    Everything that you do not name stays the same, but --every drops the options that only cron has. The value `none` restores the
+    Everything that you do not name stays the same, but --every drops the options that its interval cannot have. The value `none` restores the
     default of a policy, as in `--jitter none`. If you change a schedule's times, the current day, week or month keeps its one
     run. The command prints the next ticks. The ticks that a paused schedule has missed are then left for `rota backfill`.
     """

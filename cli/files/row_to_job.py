@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from rota.cli.digits import plain, with_decimals
 from rota.cli.files.cells import Cells, canonical, formats_of, is_local
 from rota.cli.files.read_rows import Cell, folded
-from rota.cli.options import DEFINITION, KINDS, advise_queue, defined
+from rota.cli.options import CALENDAR, DEFINITION, KINDS, RECURRING, advise_queue, defined
 from rota.cli.render import output
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
@@ -37,6 +37,7 @@ _NOT_TEXT = {
     "exclude": {"type": "array"},
     "release_on_dead": {"type": "boolean"},
 }
+_EXPRESSIONS = {"type": "array", "items": {"type": "string"}, "minItems": 1}
 
 
 class Layout(NamedTuple):
@@ -112,11 +113,13 @@ class RowJobs:
         rest = {option: options[option] for option in _AS_GIVEN if option in options}
         # The command's time, zone and policy are left out of the content. So a second try with `--at "$(date ...)"` or
         # another `--tz` derives the same keys.
-        time = {"tz": "UTC"} | {each: own[each] for each in own if each in {*KINDS, "tz", "start", "end"}}
+        time = {each: own[each] for each in own if each in {*KINDS, "tz", "start", "end"}}
+        time = time if "rrule" in own else {"tz": "UTC"} | time  # a rule can name its zone itself
         own_when = self._defined(json.dumps(time))[0] if timed else None
         own_time = own_when and (as_given(own_when) if isinstance(own_when, Schedule) else own_when).to_json()
         content = [handler.name, self._values(name, args), rest.get("tenant"), own_time]
         content += [own["order_key"]] if "order_key" in own else []
+        content += [[each, own[each]] for each in CALENDAR if each in own]
         return Call(handler.name, args, handler.queue), when, rest | policy, content
 
     def _values(self, handler: str, args: Mapping[str, Any]) -> dict[str, Any]:
@@ -153,10 +156,11 @@ class RowJobs:
 
     def _option(self, option: str, column: str, value: Any) -> Any:
         self._cells.column = column
+        schema = _EXPRESSIONS if option == "cron" and str(value).lstrip().startswith("[") else _NOT_TEXT.get(option)
         if isinstance(value, Cell):
-            value = self._cell(column, value.strip(), _NOT_TEXT.get(option, {}), None)
-        if option in _NOT_TEXT:
-            if wrong := fault(_NOT_TEXT[option], value):
+            value = self._cell(column, value.strip(), schema or {}, None)
+        if schema:
+            if wrong := fault(schema, value):
                 raise UsageError(f"{wrong.text(column)} in JSON")
             return value if option == "args" else plain(value)
         if type(value) not in {str, int}:
@@ -198,7 +202,7 @@ class RowJobs:
 
     def _define(self, options: str) -> tuple[When, dict[str, Any]]:
         definition = json.loads(options)
-        if not (definition.keys() & {"cron", "every"} or is_local(definition.get("at", "").replace(" ", "T"))):
+        if not (definition.keys() & set(RECURRING) or is_local(definition.get("at", "").replace(" ", "T"))):
             definition.pop("tz", None)  # it is for the other rows, or for the arguments
         when, policy = defined(definition)
         for sentence in advice(when) if isinstance(when, Schedule) else ():

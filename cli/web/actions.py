@@ -14,6 +14,7 @@ from subprocess import DEVNULL, PIPE
 from typing import Any
 
 from rota.cli.actions import ACTIONS, Action, counted, invocation, subject_of
+from rota.cli.options import CALENDAR, RECURRING
 from rota.cli.render.output import by_state
 from rota.cli.web.effects import declared_warnings, effects, of_queue
 from rota.cli.web.filters import filled, keywords
@@ -140,14 +141,24 @@ async def _current(desk: Desk, target: str) -> tuple[str, dict[str, str]]:
     if is_editable(row):
         values["args"] = args if len(args) <= LARGE else LEFT_OUT_JSON
     if isinstance(schedule := row.get("schedule"), dict) and schedule:
-        known = {"tz": "UTC", "misfire": "run_latest", "overlap": "allow", **schedule}
-        names = ("cron" if "cron" in schedule else "every", "tz", "misfire", "overlap")
-        if isinstance(known.get("every"), int | float):
-            known["every"] = duration_text(known["every"])
-        values |= {name: str(known.get(name, "")) for name in names}
+        values |= _of_schedule(schedule)
     elif waits_for(row) != "jobs":
         values["at"] = row["scheduled_for"]
     return str(row.get("version") or ""), values
+
+
+def _of_schedule(stored: dict[str, Any]) -> dict[str, str]:
+    """The fields of a schedule as a user would type them. The row may be invalid, and the form then serves to correct it."""
+    known = {"tz": "UTC", "misfire": "run_latest", "overlap": "allow", **stored}
+    if isinstance(known.get("cron"), list):
+        known["cron"] = "; ".join(map(str, known["cron"]))
+    if isinstance(known.get("every"), int | float):
+        known["every"] = duration_text(known["every"])
+    if "months" in known:
+        known["every"] = f"{known['months']}mo"
+    kind = next((name for name in RECURRING if name in known), "every")
+    names = (kind, "tz", "misfire", "overlap", *(CALENDAR if "calendar" in known else ()))
+    return {name.replace("_", "-"): str(known.get(name, "")) for name in names}
 
 
 async def _of_rows(desk: Desk, action: Action, query: Query) -> Context:

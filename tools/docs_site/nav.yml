@@ -23,6 +23,7 @@ nav:
           - docs/guides/secrets.md
       - Control when jobs run:
           - docs/guides/limits.md
+          - docs/guides/calendars.md
           - docs/guides/needs.md
           - docs/guides/order.md
       - Add Rota to your project:
@@ -67,6 +68,7 @@ nav:
           - docs/examples/tickets/README.md
           - docs/examples/assistant/README.md
           - docs/examples/invoices/README.md
+          - docs/examples/payroll/README.md
   - Reference:
       - docs/reference/python.md
       - docs/reference/cli.md

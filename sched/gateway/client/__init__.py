@@ -108,7 +108,7 @@ class BrokerClient:
         Args:
             call: the handler and its arguments, from `handler.call(...)`. Without the handler's code, write
                 `Call("send_invoice", {"invoice_id": 7})`.
-            when: the time or schedule, from `at`, `after`, `cron` or `every`. Default: now.
+            when: the time or schedule, from `at`, `after`, `cron`, `every` or `rrule`. Default: now.
             options: as for `Client.submit`, except `connection`. In `needs`, a stored job is its reference, its full id or
                 your job key for it, and each `Submission` can occur only once.
 
