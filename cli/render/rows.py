@@ -11,6 +11,7 @@ from rota.cli.render import output
 from rota.cli.render.output import Columns, brief
 from rota.cli.render.steps import end_of, left_out, signal_lines, step_lines, steps_of, whole_duration
 from rota.sched.base.durations import count_text, duration_text, seconds_between, size_text
+from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import short
 from rota.sched.base.masks import mask_text
 from rota.sched.client.explain.findings import is_sleep, run_id
@@ -27,6 +28,10 @@ lazy from rota.sched.client.client import Client
 lazy from rota.sched.client.explain import Reason
 lazy from rota.sched.model.names import HandlerRow
 lazy from rota.sched.store.views import JobView, Row, RowKind
+lazy from rota.sched.timing.schedule import Schedule
+
+_TIMES = {"cron", "every", "months", "rrule", "tz", "local", "anchor", "calendar", "roll", "business_day"}
+"""The fields of a schedule that are no policies."""
 
 
 def schedule(job: Row) -> str:
@@ -35,6 +40,8 @@ def schedule(job: Row) -> str:
     if not stored:
         return ""
     try:
+        if stored.keys() & {"months", "rrule", "calendar"} or isinstance(stored.get("cron"), list):
+            return Schedule.from_json(stored).text()
         if stored.get("local"):
             return f"every {duration_text(stored['every'])} {stored['tz']}"
         return (
@@ -42,16 +49,14 @@ def schedule(job: Row) -> str:
             if stored.get("cron")
             else f"every {duration_text(stored['every'])}"
         )
-    except AttributeError, LookupError, TypeError, ValueError:  # the row was edited by hand
+    except AttributeError, LookupError, TypeError, ValueError, UsageError:  # the row was edited by hand
         return f"{stored!s:.100}"
 
 
 def policies(job: Row) -> str:
     """Describes the policies of a schedule that differ from the defaults."""
     stored = job["schedule"] if isinstance(job["schedule"], dict) else {}
-    return ", ".join(
-        _policy(name, value) for name, value in stored.items() if name not in {"cron", "every", "tz", "local"}
-    )
+    return ", ".join(_policy(name, value) for name, value in stored.items() if name not in _TIMES)
 
 
 def _policy(name: str, value: object) -> str:

@@ -79,7 +79,7 @@ def took(run: Row) -> str:
 
 
 def expression(job: Row) -> str:
-    """The cron expression of a schedule, with its time zone. Empty for an interval."""
+    """The cron expressions of a schedule, with its time zone and calendar. Empty for an interval or a rule."""
     return rows.schedule(job) if (job["schedule"] or {}).get("cron") else ""
 
 
@@ -91,11 +91,25 @@ def schedule(job: Row) -> str:
     options = Options()
     options.use_24hour_time_format = True
     try:
-        if stored.get("cron"):
-            return str(get_description(stored["cron"], options))
-        return f"every {duration_text(stored['every'])}"
+        if cron := stored.get("cron"):
+            times = "; ".join(get_description(each, options) for each in ([cron] if isinstance(cron, str) else cron))
+            return times + _business_days(stored)
+        if "every" in stored and "calendar" not in stored:
+            return f"every {duration_text(stored['every'])}"
+        return rows.schedule(job)
     except Exception:  # noqa: BLE001 - the row may hold anything, and some expressions have no description
         return rows.schedule(job)
+
+
+def _business_days(stored: Row) -> str:
+    """What a schedule's calendar adds to the description of its times."""
+    if "calendar" not in stored:
+        return ""
+    if (number := stored.get("business_day")) is not None:
+        day = "the last business day" if number == -1 else f"business day {number}"
+        return f", on {day} of the month in {stored['calendar']}"
+    days = "only on business days" if stored["roll"] == "skip" else f"or on the {stored['roll']} business day"
+    return f", {days} in {stored['calendar']}"
 
 
 def local(job: Row) -> str:

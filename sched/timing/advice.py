@@ -15,25 +15,26 @@ from rota.sched.timing.zones import zone
 _WEEKS = {"1-7": 1, "8-14": 2, "15-21": 3, "22-28": 4}
 _WEEKLY = 4
 """An expression that fires on fewer days of a month counts as monthly. Days that are closer than this replace each other."""
+_REMEDY = "add the coming dates, or for holidays give a calendar with roll 'skip'"
 
 
 def advice(schedule: Schedule) -> list[str]:
     """Returns a sentence for each common surprise: uneven steps, days that months lack, two day fields, and idle policies."""
     if schedule.cron is None:
         return []
-    cron, fields = parse(schedule.cron), schedule.cron.split()
-    # Skips macros such as @daily.
-    surprises = (
-        [*_day_rule(cron, fields), *_steps(cron, fields), *_short_months(cron, fields)] if len(fields) > 1 else []
-    )
-    return [*surprises, *_without_effect(schedule, cron), *_reversed_sign(schedule.tz)]
+    found: list[str] = []
+    for expression in schedule.expressions:
+        cron, fields = parse(expression), expression.split()
+        if len(fields) > 1:  # no macro such as @daily
+            found += [*_day_rule(cron, fields), *_steps(cron, fields), *_short_months(cron, fields)]
+    return [*dict.fromkeys(found), *_without_effect(schedule), *_reversed_sign(schedule.tz)]
 
 
 def exclusion_advice(schedule: Schedule, now: datetime) -> list[str]:
     """Returns a sentence if `exclude` has run out, or if it removes a monthly run or all runs of a month."""
-    if schedule.cron is None or not schedule.exclude:
+    if schedule.cron is None or not schedule.exclude or schedule.calendar:
         return []
-    cron, tz = parse(schedule.cron), zone(schedule.tz)
+    crons, tz = [*map(parse, schedule.expressions)], zone(schedule.tz)
     first = max(now, schedule.start or now).astimezone(tz).date()
     last = schedule.end.astimezone(tz).date() if schedule.end else date.max
     if schedule.max_runs and schedule.max_runs <= MOST_TICKS:
@@ -41,17 +42,17 @@ def exclusion_advice(schedule: Schedule, now: datetime) -> list[str]:
         last = ticks[-1].astimezone(tz).date() if len(ticks) == schedule.max_runs else last
     excluded = set(map(date.fromisoformat, schedule.exclude))
     if max(excluded) < first:
-        return [f"exclude has no date after {max(excluded)}, so it skips nothing any more: add the coming dates"]
+        return [f"exclude has no date after {max(excluded)}, so it skips nothing any more: {_REMEDY}"]
 
     def is_lost(day: date) -> bool:
-        days = {day.replace(day=each) for each in days_of(cron, day.year, day.month)}
+        days = {day.replace(day=each) for cron in crons for each in days_of(cron, day.year, day.month)}
         replaced = any(len(days) >= _WEEKLY or abs(other - day).days < _WEEKLY for other in days - excluded)
         return first <= day <= last and day in days and not replaced
 
     if not (lost := sorted(filter(is_lost, excluded))):
         return []
     dates = _listed(lost if len(lost) <= 3 else [*lost[:2], f"{len(lost) - 2} later dates"])
-    remedy = "if such a month needs its run, take the date out of exclude, or submit a job for another day"
+    remedy = "to move the run instead, give a calendar that is closed on such days, and roll 'previous' or 'next'"
     return [
         f"exclude skips the run of {schedule.cron!r} on {dates}, and no other day of the month replaces it: {remedy}"
     ]
@@ -134,11 +135,11 @@ def _day_rule(cron: Cron, fields: list[str]) -> Iterator[str]:
     yield f"day of month {days} or day of week {weekdays}: it fires when either matches, as in cron{both}"
 
 
-def _without_effect(schedule: Schedule, cron: Cron) -> Iterator[str]:
+def _without_effect(schedule: Schedule) -> Iterator[str]:
     given = [
         n for n, default in (("dst_gap", "run_after"), ("dst_overlap", "first")) if getattr(schedule, n) != default
     ]
-    if given and not cron.fixed:
+    if given and not any(parse(each).fixed for each in schedule.expressions):
         yield f"{' and '.join(given)} has no effect: with a wildcard minute or hour, the schedule follows elapsed time across clock changes"
 
 

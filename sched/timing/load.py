@@ -9,11 +9,12 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from itertools import pairwise, takewhile
+from heapq import merge
+from itertools import groupby, islice, pairwise, repeat, takewhile
 from math import ceil
+from operator import itemgetter
 from typing import NamedTuple
 
-from rota.sched.base.durations import duration_text
 from rota.sched.timing.cron import days_of, parse
 from rota.sched.timing.ticks import jitter_of, next_tick, ticks_after, ticks_from
 lazy from rota.sched.timing.schedule import Schedule
@@ -24,6 +25,7 @@ MOST_JITTERS = 300_000
 """The most fires whose jitter is computed one by one. Above this limit, jobs are sampled."""
 MOST_STEPS = 300_000
 """The most ticks that are computed. Above this limit, schedules are sampled."""
+_SOME = 5
 _MINUTE = timedelta(minutes=1)
 _GOLDEN = (5**0.5 - 1) / 2
 """The fractional parts of its multiples fill the range from 0 to 1 evenly. A small random sample would have false peaks."""
@@ -99,13 +101,25 @@ def _groups(planned: Iterable[Planned], start: datetime, days: int) -> Iterator[
         first = cursor if cursor >= start else next_tick(schedule, start - timedelta.resolution, cursor)
         if first is None or first >= start + timedelta(days=days):
             continue
-        if schedule.cron is None:
-            ticks = ceil(days * 86_400 / (schedule.every or 1))
-        else:
-            cron = parse(schedule.cron)
-            dates = min(days, len(days_of(cron, first.year, first.month)) or days)
-            ticks = dates * len(cron.hours) * len(cron.minutes) * len(cron.seconds)
+        ticks = _estimate(schedule, first, days)
         yield _Group(min(ticks, schedule.max_runs or ticks), first, schedule, jobs)
+
+
+def _estimate(schedule: Schedule, first: datetime, days: int) -> int:
+    """The rough number of ticks in some days from the tick `first` on. It is at least 1."""
+    if schedule.every is not None:
+        return ceil(days * 86_400 / schedule.every)
+    if schedule.cron is None:  # months or a rule: the pace of the first ticks stands for the others
+        end = first + timedelta(days=days)
+        some = [*takewhile(lambda tick: tick < end, islice(ticks_after(schedule, first, first), _SOME))]
+        return len(some) + 1 if len(some) < _SOME else ceil(_SOME * (end - first) / (some[-1] - first))
+    return sum(
+        min(days, len(days_of(cron, first.year, first.month)) or days)
+        * len(cron.hours)
+        * len(cron.minutes)
+        * len(cron.seconds)
+        for cron in map(parse, schedule.expressions)
+    )
 
 
 def _merged(groups: list[_Group], most: int) -> Iterator[_Group]:
@@ -123,7 +137,7 @@ def _add(found: Load, groups: list[_Group], jitter: float, every: int) -> None:
     """Adds the fires of groups to a load. For their jitter, one job stands for `every` jobs."""
     seen, end = 0, found.end
     for group in groups:
-        schedule, jobs, text = group.schedule, group.jobs, _text(group.schedule)
+        schedule, jobs, text = group.schedule, group.jobs, group.schedule.text()
         if group.ticks > len(found.due):  # jitter is shorter than the time between two ticks, so it hardly matters
             due = spread = {minute: number * len(jobs) for minute, number in _frequent(found, group) if number}
         else:
@@ -138,28 +152,33 @@ def _add(found: Load, groups: list[_Group], jitter: float, every: int) -> None:
             found.spread[minute] += fires
 
 
-def _text(schedule: Schedule) -> str:
-    return (
-        f"{schedule.cron} {schedule.tz}" if schedule.cron is not None else f"every {duration_text(schedule.every or 0)}"
-    )
-
-
 def _frequent(found: Load, group: _Group) -> Iterator[tuple[int, int]]:
     """Yields minutes with their number of ticks, for a schedule that has more ticks than minutes. There are too many to list."""
     schedule, first, end = group.schedule, group.first, found.end
     left = schedule.max_runs or 2**63
     if schedule.cron is not None:
-        seconds, since = parse(schedule.cron).seconds, first.replace(second=0, microsecond=0) - timedelta.resolution
-        each_minute = replace(schedule, cron=" ".join(schedule.cron.split()[-5:]), start=None)
-        for at in takewhile(lambda at: at < end, ticks_after(each_minute, since, first)):
+        named = merge(*(_named_minutes(schedule, each, first) for each in schedule.expressions))
+        for at, same in takewhile(lambda each: each[0] < end, groupby(named, itemgetter(0))):
+            seconds = set[int]().union(*(each for _, each in same))
             number = min(left, len(seconds) if at >= first else sum(each >= first.second for each in seconds))
             left -= number
             yield (at - found.start) // _MINUTE, number
         return
-    step, end = timedelta(seconds=schedule.every or 0), min(end, schedule.end or end)
+    if schedule.every is None:  # only a walk can count the ticks of a rule
+        ticks = takewhile(lambda tick: tick < end, ticks_from(schedule, first, schedule.max_runs))
+        yield from Counter((tick - found.start) // _MINUTE for tick in ticks).items()
+        return
+    step, end = timedelta(seconds=schedule.every), min(end, schedule.end or end)
     bounds = (min(found.start + n * _MINUTE, end) for n in range(len(found.due) + 1))
     before = (max(0, min(left, -((first - at) // step))) for at in bounds)
     yield from enumerate(later - earlier for earlier, later in pairwise(before))
+
+
+def _named_minutes(schedule: Schedule, expression: str, first: datetime) -> Iterator[tuple[datetime, tuple[int, ...]]]:
+    """Yields the minutes in which one of a schedule's expressions fires, each with the seconds, from that of `first` on."""
+    each_minute = replace(schedule, cron=" ".join(expression.split()[-5:]), start=None)
+    since = first.replace(second=0, microsecond=0) - timedelta.resolution
+    return zip(ticks_after(each_minute, since, first), repeat(parse(expression).seconds))
 
 
 def _minutes(found: Load, group: _Group, ticks: list[datetime], every: int, seen: int) -> dict[int, int]:
