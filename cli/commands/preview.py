@@ -19,6 +19,7 @@ from rota.sched.base.durations import count_text, rfc3339, seconds
 from rota.sched.base.errors import RotaError, UsageError
 lazy from rota.cli.render import output
 lazy from rota.sched.store.common.calendars import bound
+lazy from rota.sched.store.transaction import transaction
 lazy from rota.sched.timing.advice import advice, exclusion_advice
 lazy from rota.sched.timing.calendars import unknown
 lazy from rota.sched.timing.compare import ClockChange, clock_changes, outage
@@ -118,7 +119,7 @@ def _with_calendar(schedule: Schedule, store: str | None) -> Schedule:
     except UsageError as error:
         raise UsageError(f"{unknown(name, ())}. For a calendar of your own, Rota needs the store: {error}") from None
     with client:
-        return client.run(bound(client.store, schedule))
+        return client.run(transaction(reads=True)(bound)(client.store, schedule))
 
 
 def _show_fires(schedule: Schedule, after: datetime, count: int, job: str | None) -> None:

@@ -9,7 +9,7 @@ from rota.cli.options import OF_JOBS, OF_RUNS, STORE, advise_filters, count, giv
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
 lazy from rota.cli.render import output
-lazy from rota.cli.render.load import show_load
+lazy from rota.cli.render.load import calendars_of, show_load
 lazy from rota.cli.render.status import LEGEND, picture
 lazy from rota.cli.top.terminal import follow, run_top
 lazy from rota.sched.client.client import Client
@@ -87,4 +87,5 @@ def load(
     found = [dict(row) for row in client.schedules(limit=limit and limit + 1, **keywords(which))]
     if not found:
         advise_filters(client, which)
-    show_load(found[:limit], spread, days, cut=limit is not None and len(found) > limit)
+    calendars = client.run(calendars_of(client.store, found))
+    show_load(found[:limit], calendars, spread, days, cut=limit is not None and len(found) > limit)

@@ -1,24 +1,37 @@
 """`rota load` prints how many runs the stored schedules will start in the coming days, and the busiest minutes."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from rota.cli.render import output
 from rota.sched.base.durations import count_text, duration_text
 from rota.sched.base.errors import UsageError
+from rota.sched.store.common.calendars import read_calendars
+from rota.sched.store.transaction import Steps, transaction
+from rota.sched.timing.calendars import Calendar, is_code, unknown
 from rota.sched.timing.load import MINUTES, Load, Planned, load
 from rota.sched.timing.schedule import Schedule
+lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.views import Row
 
+type Calendars = Mapping[str, Calendar]
 
-def show_load(rows: Iterable[Row], jitter: float, days: int = 1, *, cut: bool = False) -> None:
+
+@transaction(reads=True)
+def calendars_of(store: Store, rows: Iterable[Row]) -> Steps[Calendars]:
+    """Reads the stored calendars that the schedules in these rows name."""
+    names = (row["schedule"].get("calendar") for row in rows if isinstance(row["schedule"], dict))
+    return (yield from read_calendars(store, {name for name in names if isinstance(name, str) and not is_code(name)}))
+
+
+def show_load(rows: Iterable[Row], calendars: Calendars, jitter: float, days: int = 1, *, cut: bool = False) -> None:
     """Prints the load of the coming days.
 
     jitter: the jitter to try for all schedules, in seconds.
     cut: whether there are more schedules than `rows`.
     """
-    value, broken = forecast(rows, jitter, days)
+    value, broken = forecast(rows, calendars, jitter, days)
     for line in broken:
         output.complain(line)
     about = "about " if value["sampled"] else ""
@@ -35,10 +48,10 @@ def show_load(rows: Iterable[Row], jitter: float, days: int = 1, *, cut: bool = 
     output.table(["SPIKE (UTC)", "FIRES", "WITH JITTER", "MAIN CAUSES"], cells, "no spikes")
 
 
-def forecast(rows: Iterable[Row], jitter: float, days: int = 1) -> tuple[Row, list[str]]:
+def forecast(rows: Iterable[Row], calendars: Calendars, jitter: float, days: int = 1) -> tuple[Row, list[str]]:
     """The load of the days that begin with the next minute, ready for JSON, and the errors of invalid schedules."""
     broken: list[str] = []
-    planned = list(_planned(rows, broken))
+    planned = list(_planned(rows, calendars, broken))
     start = datetime.now(UTC).replace(second=0, microsecond=0) + timedelta(minutes=1)
     found = load(planned, start, jitter, days)
     highest = sorted((n for n, fires in enumerate(found.due) if fires), key=lambda n: -found.due[n])[:5]
@@ -58,17 +71,26 @@ def forecast(rows: Iterable[Row], jitter: float, days: int = 1) -> tuple[Row, li
     }, broken
 
 
-def _planned(rows: Iterable[Row], broken: list[str]) -> Iterator[Planned]:
+def _planned(rows: Iterable[Row], calendars: Calendars, broken: list[str]) -> Iterator[Planned]:
     """Yields the schedules that are not paused. Adds the errors of invalid ones to `broken`."""
     for row in rows:
         if row["paused"] or row["queue_paused"]:
             continue
         try:
-            schedule = replace(Schedule.from_json(row["schedule"]), max_runs=row["runs_left"])
+            schedule = _schedule(row, calendars)
         except UsageError as error:
             broken.append(f"job {row['id']}: {error}")
         else:
             yield Planned(row["id"], schedule, datetime.fromisoformat(row["scheduled_for"]))
+
+
+def _schedule(row: Row, calendars: Calendars) -> Schedule:
+    schedule = replace(Schedule.from_json(row["schedule"]), max_runs=row["runs_left"])
+    if (name := schedule.own_calendar) is None:
+        return schedule
+    if name not in calendars:
+        raise unknown(name, ())
+    return schedule.using(calendars[name])
 
 
 def _spike(found: Load, minute: int) -> Row:

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple
 
 from rota.cli.actions import runs_of
-from rota.cli.render.load import forecast
+from rota.cli.render.load import calendars_of, forecast
 from rota.cli.render.status import scheduled
 from rota.cli.web.batches import members
 from rota.cli.web.charts import STRIP, Bar, bars, strip
@@ -105,8 +105,9 @@ async def load(desk: Desk, query: Query) -> Context:
     filters = filled(query, JOB_FILTERS)
 
     async def read() -> tuple[Row, list[str]]:
-        found = desk.client.schedules(recent=True, limit=RECENT, **keywords(filters))
-        return await asyncio.to_thread(forecast, [dict(row) async for row in found], jitter)
+        found = [dict(row) async for row in desk.client.schedules(recent=True, limit=RECENT, **keywords(filters))]
+        calendars = await desk.client.run(calendars_of(desk.client.store, found))
+        return await asyncio.to_thread(forecast, found, calendars, jitter)
 
     value, broken = await desk.shared("forecast", read, repr((filters, jitter)), FORECAST)
     start = datetime.fromisoformat(value["from"]).astimezone(UTC)
