@@ -197,7 +197,9 @@ DEFINITION = {
     "at": text("Run once, at this time: RFC 3339 with an offset, or without one and with --tz.", "T"),
     "after": text("Run once, after this delay: 90s, 5m, 26h.", "D", "--in"),
     "cron": repeated("Run on this cron expression. Repeatable.", "EXPR"),
-    "tz": text("IANA time zone of --cron or --rrule (default: UTC), of --at, or of --every with days or months.", "ZONE"),
+    "tz": text(
+        "IANA time zone of --cron or --rrule (default: UTC), of --at, or of --every with days or months.", "ZONE"
+    ),
     "every": text("Run at this interval: 30s, 5m, 26h, 1mo.", "D"),
     "rrule": text("Run on this recurrence rule of RFC 5545, such as FREQ=MONTHLY;BYDAY=2TU.", "RULE"),
     "calendar": text("Run only on the business days of this calendar: a code such as DE-BE, or your own.", "NAME"),

@@ -137,3 +137,10 @@ def test_each_way_to_give_a_schedule_advises_of_its_exclusions():
     assert (
         "on 2230-12-31" in CliRunner().invoke(command_line, ["preview", lossy.cron, "--exclude", "2230-12-31"]).output
     )
+
+
+def test_each_expression_of_a_list_gets_advice_and_can_replace_an_excluded_day():
+    (sentence,) = advice(cron(["0 9 * * *", "*/45 * * * *"]))
+    assert sentence.startswith("*/45")
+    both = cron(["0 9 14 * *", "0 9 15 * *"], exclude=["2030-06-15"])
+    assert exclusion_advice(both, datetime(2030, 6, 1, tzinfo=UTC)) == []

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from rota.sched.base.ids import new_job_id
 from rota.sched.timing import load as timing
 from rota.sched.timing.load import MINUTES, Planned, load
-from rota.sched.timing.schedule import cron, every
+from rota.sched.timing.schedule import cron, every, rrule
 from rota.sched.timing.ticks import fires, next_tick
 
 START = datetime(2027, 3, 28, tzinfo=UTC)
@@ -114,3 +114,20 @@ def test_a_month_takes_bounded_work_and_keeps_its_monthly_spike(monkeypatch):
     assert sorted(month.due)[-2] <= 20
     assert max(month.spread) < 120
     assert len(computed) < 55_000
+
+
+@pytest.mark.parametrize(
+    ("schedule", "expected"),
+    [
+        (cron(["0 9 * * *", "0 9,17 * * *"]), 2),
+        (cron(["*/20 * * * * *", "*/30 * 0-11 * * *"]), 3 * MINUTES + MINUTES // 2),
+        (cron("* * * * * *", calendar="US", roll="skip"), 0),  # START is a Sunday
+        (every("1mo", start=START - 28 * DAY), 1),
+        (rrule("FREQ=HOURLY;INTERVAL=2", start=START), 12),
+        (rrule("FREQ=MINUTELY;BYSECOND=0,30", start=START), 2 * MINUTES),
+    ],
+    ids=["list", "list with seconds", "calendar", "months", "rule", "frequent rule"],
+)
+def test_the_load_counts_each_kind_of_schedule(schedule, expected):
+    day = load(planned(schedule), START, 0)
+    assert sum(day.due) == sum(each[schedule.text()] for each in day.causes) == expected
