@@ -6,6 +6,8 @@ only when no live worker declares it at all. The version that remains after a de
 
 A worker compares an app's schedules with the store only when a worker of that app has come or gone. A change by hand lasts
 until then.
+
+The same holds for calendars, except that none is removed, and that the workers of all apps count.
 """
 
 import hashlib
@@ -17,8 +19,8 @@ from collections.abc import Callable, Collection, Sequence
 from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.client.apply import declared_job
 from rota.sched.member.lifecycle import tolerant
-from rota.sched.model.declared_schedules import DECLARES, UNSTORED, Applied, memories
-from rota.sched.store.common.apply import apply_schedules
+from rota.sched.model.declared_schedules import CALENDAR, DECLARES, UNSTORED, Applied, memories
+from rota.sched.store.common.apply import apply_calendars, apply_schedules
 from rota.sched.store.transaction import Steps, Transaction, transaction
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.member.stats import Stats
@@ -46,7 +48,7 @@ class ScheduleKeeper:
     ) -> None:
         self._apps, self._stats = [_AppSchedules(store, link, app, of_host) for app in apps], stats
         self.declares = {each.name: each.hashes for each in self._apps}
-        """The hash of each schedule, by app and name. The store must have these before the worker's first check."""
+        """The hash of each calendar and schedule, by app and name. The store must have these before the worker's first check."""
         self.on_change: Callable[[str], None] = log.info
         """Receives a line for each schedule that this worker has changed."""
         stats.set(DECLARES, self.declares)
@@ -63,7 +65,9 @@ class _AppSchedules:
     def __init__(self, store: Store, link: AsyncLink, app: App, of_host: Callable[[Row], bool]) -> None:
         self._store, self._link, self._app, self.name = store, link, app, app.name
         self._of_host = of_host
-        self.hashes = {name: self._hash(name) for name, each in app.schedules.items() if not each.of_host}
+        self._calendars = {CALENDAR + name: each for name, each in app.calendars.items()}
+        self.hashes = {name: each.stamp for name, each in self._calendars.items()}
+        self.hashes |= {name: self._hash(name) for name, each in app.schedules.items() if not each.of_host}
         self._workers: set[tuple[int, bool]] = set()
         self._checked_at = math.inf
         self._errors: dict[str | None, str] = {}
@@ -110,8 +114,9 @@ class _AppSchedules:
             return
         self._errors = {name: error for name, error in self._errors.items() if name not in names}
         for each in changes:
-            on_change(f"schedule {each.name}: {each.what}")
-        if not self.hashes and (removed := ", ".join(each.name for each in changes)):
+            on_change(f"{self._label(each.name)}: {each.what}")
+        removed = ", ".join(each.name for each in changes if each.what == "removed")
+        if removed and self.hashes.keys() <= self._calendars.keys():
             log.warning(
                 "app %s declares no schedule, so this worker has removed %s. If you did not mean that, check that the app "
                 "imports the modules with its schedules",
@@ -119,8 +124,11 @@ class _AppSchedules:
                 removed,
             )
 
+    def _label(self, name: str) -> str:
+        return name if name in self._calendars else f"schedule {name}"
+
     def _failed(self, name: str | None, error: Exception) -> None:
-        what = "remove the former schedules" if name is None else f"store schedule {name}"
+        what = "remove the former schedules" if name is None else f"store {self._label(name)}"
         text = f"app {self.name} cannot {what}: {error}"
         if self._errors.get(name) != text:
             log.error("%s", text)
@@ -131,10 +139,13 @@ class _AppSchedules:
         yield from store.lock_declarations()  # first, so that a worker which has stored a schedule is among the live ones
         if (member, True) not in (yield from store.declaring_workers(self.name, 0.0)):
             return []  # this worker was declared dead, and another version may have taken over
-        reports = (figures.get(DECLARES, {}).get(self.name) for figures in (yield from store.figures().steps()))
-        others = [each for each in reports if each is not None and each != own]
+        reports = [figures.get(DECLARES, {}) for figures in (yield from store.figures().steps())]
+        others = [each[self.name] for each in reports if each.get(self.name, own) != own]
         disputed = {name for each in others for name, _ in each.items() ^ own.items()}
-        self._note_dispute(sorted(disputed))
+        versions = {
+            (name, each[name]) for apps in reports for each in apps.values() for name in self._calendars if name in each
+        }
+        self._note_dispute(sorted(disputed | {name for name, stamp in versions if stamp != own[name]}))
         kept = disputed - own.keys() | self._app.schedules.keys() - (own.keys() & names)
         for name, text in (yield from store.declarations(sorted(disputed & own.keys()))).items():
             memory = memories(text).get(self.name)
@@ -145,8 +156,10 @@ class _AppSchedules:
         def keeps(row: Row) -> bool:
             return row["name"] in kept or (row["name"] not in own and self._of_host(row))
 
-        jobs = [declared_job(self._app, name) for name in names if name is not None]
-        return (
+        calendars = [each for name, each in self._calendars.items() if name in names]
+        done = yield from apply_calendars(store, calendars, versions)
+        jobs = [declared_job(self._app, name) for name in names if name is not None and name not in self._calendars]
+        return done + (
             yield from apply_schedules(store, self.name, jobs, f"worker {member}", prune=None in names, keeps=keeps)
         )
 

@@ -34,7 +34,7 @@ def apply(store: str | None, app: str | None, *, dry_run: bool, prune: bool, yes
     It prints what differs from the store, and asks before it changes anything if you run it in a terminal without --json. It never
     touches schedules of other apps, or those that people have submitted. You can run it on several hosts at
     once. It changes all schedules or none, never undoes a pause, and does not restart a schedule that has reached its `end` or
-    `max_runs`. It does store a cancelled schedule again.
+    `max_runs`. It does store a cancelled schedule again. It first stores the calendars of `app.calendar`, and never removes one.
     """
     loaded = load_app(common.settings("store", "app", store=store, app=app).app)
     with common.client(store) as client:

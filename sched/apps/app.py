@@ -26,6 +26,7 @@ from rota.sched.handlers.hooks import Hook, submit_hook
 from rota.sched.model.job import Call, OnConflict
 from rota.sched.model.policy import Duration, Retry, positive
 from rota.sched.model.request import Submission, new_job
+from rota.sched.timing.calendars import Calendar, Days, check_own_name
 from rota.sched.timing.schedule import Schedule
 lazy from rota.sched.apps.running import Running
 lazy from rota.sched.client import default
@@ -148,6 +149,7 @@ class App:
         self._packages: list[tuple[str, tuple[str, ...] | None]] = []
         self.handlers: dict[str, Handler[..., Any]] = {}
         self.schedules: dict[str, NamedSchedule] = {}
+        self.calendars: dict[str, Calendar] = {}
         self.apply_error = ""
         """Set by an adapter that cannot convert a schedule. An apply then stores none."""
         self.run_hooks: list[Hook] = []
@@ -461,6 +463,31 @@ class App:
                     "write the hook with `def`"
                 )
 
+    def calendar(
+        self,
+        name: str,
+        *,
+        base: str | None = None,
+        closed: Days = (),
+        open: Days = (),  # noqa: A002 - the opposite of closed
+        weekend: Iterable[str] | None = None,
+    ) -> Calendar:
+        """Declares a calendar, and returns it. The app's workers store it when they start, before the schedules.
+
+            app.calendar("factory", base="DE-BY", closed=["2030-08-01/2030-08-14"], open=["2030-12-14"])
+
+        Any schedule can use it, also a submitted one. So it stays in the store if you remove it from the code. The arguments are
+        those of `Calendar`.
+
+        Raises:
+            UsageError: the app already has a calendar of this name, or an argument is invalid.
+        """
+        check_own_name(name)
+        if name in self.calendars:
+            raise UsageError(f"app {self.name} already has a calendar {name!r}: give this one another name")
+        self.calendars[name] = Calendar(name, base=base, closed=closed, open=open, weekend=weekend)
+        return self.calendars[name]
+
     @_own_name
     def schedule(
         self, name: str, call: Call, when: Schedule, expect: Duration | None = None, **options: Unpack[ScheduleOptions]
@@ -472,7 +499,7 @@ class App:
         Args:
             name: the name of the schedule, which is unique among all apps.
             call: the handler and its arguments, from `handler.call(...)`.
-            when: the schedule, from `cron` or `every`.
+            when: the schedule, from `cron`, `every` or `rrule`.
             expect: the longest time that the schedule may be without a successful run, such as "26h".
             options: `queue`, `tenant`, `retry`, `timeout` and `expires`, as for `Client.submit`. The name takes the place
                 of `key` and `on_conflict`.

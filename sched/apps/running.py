@@ -178,6 +178,7 @@ def _parts(app: Any) -> set[str]:
     return {
         *(f"handler {name}" for name in app.handlers),
         *(f"schedule {name}" for name in app.schedules),
+        *(f"calendar {name}" for name in app.calendars),
         *(f"hook {hook.name}" for hook in (*app.run_hooks, *app.worker_hooks)),
     }
 

@@ -28,11 +28,15 @@ class _Together(App):
 
 
 def together(apps: Iterable[App]) -> App:
-    """Combines loaded apps into one app. Raises UsageError if a job could belong to two of them."""
+    """Combines loaded apps into one app. Raises UsageError if a job could belong to two of them, or their calendars conflict."""
     found = list(dict.fromkeys(each for app in apps for each in app.apps))
     for one, other in combinations(found, 2):
         if why := clash(one, other):
             raise UsageError(f"{why}, or give each app a worker of its own")
+        if names := [name for name, each in one.calendars.items() if other.calendars.get(name, each) != each]:
+            raise UsageError(
+                f"apps {one.name} and {other.name} declare different calendars {names[0]!r}: declare it once, or rename one"
+            )
     return found[0] if len(found) == 1 else _Together(found)
 
 

@@ -13,11 +13,12 @@ from rota.sched.base.errors import Refused, UsageError
 from rota.sched.client import plans
 from rota.sched.model import request as requests
 from rota.sched.model.declared_schedules import Applied as Applied  # noqa: PLC0414 - programs import it from here
-from rota.sched.store.common.apply import apply_schedules
+from rota.sched.store.common.apply import apply_calendars, apply_schedules
 from rota.sched.store.transaction import Steps, Transaction
 lazy from rota.sched.client.plans import Plan
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.store.protocol import Store
+lazy from rota.sched.timing.calendars import Calendar
 
 
 @runtime_checkable
@@ -30,12 +31,14 @@ class AnyApp(Protocol):
     @property
     def schedules(self) -> Mapping[str, Any]: ...
     @property
+    def calendars(self) -> Mapping[str, Any]: ...
+    @property
     def apps(self) -> Sequence[AnyApp]: ...
     def load(self) -> object: ...
 
 
 def applying(store: Store, app: AnyApp, by: str, *, prune: bool | None, dry_run: bool) -> Plan[list[Applied]]:
-    """Stores the schedules of an app, and changes those that differ. Returns what it has done, or would do with `dry_run`.
+    """Stores the calendars and schedules of an app, and changes those that differ. Returns what it has done, or would do with `dry_run`.
 
     Raises Conflict if a name belongs to another schedule, and Refused if `prune` is None and an app has lost all its
     schedules. After an error, nothing has changed.
@@ -49,7 +52,7 @@ def applying(store: Store, app: AnyApp, by: str, *, prune: bool | None, dry_run:
     tried: list[Applied] = []
 
     def steps() -> Steps[list[Applied]]:
-        done = []
+        done = yield from apply_calendars(store, declared_calendars(app))
         for own in app.apps:
             jobs = [declared_job(own, name) for name in own.schedules]
             found = yield from apply_schedules(store, own.name, jobs, by, prune=prune is not False)
@@ -68,6 +71,10 @@ def applying(store: Store, app: AnyApp, by: str, *, prune: bool | None, dry_run:
 
     txn = Transaction("apply", steps, pinned=False, dry=dry_run)
     return (yield from plans.surely(lambda _: txn, "apply again, which changes only what still differs"))
+
+
+def declared_calendars(app: AnyApp) -> list[Calendar]:
+    return [*dict.fromkeys(calendar for own in app.apps for calendar in own.calendars.values())]
 
 
 def declared_job(app: AnyApp, name: str) -> NewJob:

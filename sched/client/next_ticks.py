@@ -5,6 +5,7 @@ from itertools import chain, islice
 
 from rota.sched.base.errors import UsageError
 from rota.sched.client.show import naming
+from rota.sched.store.common.calendars import bound
 from rota.sched.store.transaction import transaction
 from rota.sched.timing.plan import advance_all
 from rota.sched.timing.schedule import Schedule
@@ -27,6 +28,8 @@ def coming_ticks(store: Store, target: str, count: int) -> Plan[list[datetime]]:
     if job["schedule"] is None:
         return [cursor]
     schedule, now = Schedule.from_json(job["schedule"]), (yield transaction(reads=True)(store.clock)())
+    if schedule.own_calendar:
+        schedule = yield transaction(reads=True)(bound)(store, schedule)
     due = datetime.fromisoformat(job["next_run_at"] or job["scheduled_for"])
     plan = advance_all(schedule, view.id, cursor, due, now, live=len(view.runs), left=left)
     later = ticks_from(schedule, plan.next, None if left is None else left - len(plan.runs))

@@ -15,10 +15,11 @@ from rota.sched.base.durations import shifted
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import key_or_run, split_run
 from rota.sched.base.stored_words import SERIES, Skip
-from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.model.declared_schedules import calendar_names, schedule_in
 from rota.sched.model.needs import UNKNOWN
 from rota.sched.model.on_cancel import OUTCOMES, clean_up_id
 from rota.sched.store.common.children import family
+from rota.sched.store.common.job_calendars import with_calendars
 from rota.sched.store.common.order import place_in_line
 from rota.sched.store.common.steps import shown
 from rota.sched.store.transaction import Steps, transaction
@@ -49,9 +50,10 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
         if tick is None:
             raise
         whole: JobView = yield store.show(job, None, 1)
-        if row := (yield from _skipped(store, whole, tick)):
+        timed = yield from computable(store, whole.job)
+        if row := (yield from _skipped(store, replace(whole, job=timed), tick)):
             return JobView(whole.id, None, history=[row])
-        if whole.job and _is_to_come(whole.job, tick) and tick <= (yield store.status()).now:
+        if timed and _is_to_come(timed, tick) and tick <= (yield store.status()).now:
             return JobView(whole.id, whole.job)
         raise
     if steps and any(row.get("order_key") for row in (view.job or {}, *view.runs, *view.dead, *view.history)):
@@ -66,6 +68,13 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
         view = yield without_others(store, view)
     ids = [clean_up_id(run) for run in view.history if run["outcome"] in OUTCOMES]
     return replace(view, clean_up=(yield _first_known(store, ids))) if ids else view
+
+
+def computable(store: Store, job: Row | None) -> Plan[Row | None]:
+    """A job's row with the calendars that `schedule_in` needs. It reads the store only if there are any."""
+    if job and calendar_names(job):
+        (job,) = yield transaction(reads=True)(with_calendars)(store, [job])
+    return job
 
 
 @transaction(reads=True)
@@ -113,12 +122,12 @@ def _in_series(job: Row | None, first: str, tick: str, last: str) -> bool:
     for change in reversed(job["changes"]):
         if change["at"] >= last:
             fields |= {name: value for name, value in (change.get("from") or {}).items() if name in RULES}
-    schedule = stored_schedule({name: value for name, value in fields.items() if value is not None})
+    schedule = schedule_in(job, {name: value for name, value in fields.items() if value is not None})
     return schedule is None or not _is_tick(schedule, last, first) or _is_tick(schedule, tick, first)
 
 
 def _is_to_come(job: Row, tick: str) -> bool:
-    schedule, cursor = stored_schedule(job["schedule"]), job["scheduled_for"]
+    schedule, cursor = schedule_in(job), job["scheduled_for"]
     return bool(tick > cursor) and schedule is not None and _is_tick(schedule, tick, cursor)
 
 

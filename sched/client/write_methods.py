@@ -421,7 +421,8 @@ class WriteMethods(Base):
 
         Returns what has changed: for each schedule its `name`, `what` was done, and the differing fields `before` and `after`. It
         changes all schedules or none, never undoes a pause, and does not restart a schedule that has reached its `end` or
-        `max_runs`. It does store a cancelled schedule again.
+        `max_runs`. It does store a cancelled schedule again. It first stores the calendars of `app.calendar`, and reports each as
+        `calendar NAME`. It never removes a calendar.
 
         Args:
             app: the app.

@@ -41,6 +41,7 @@ from rota.sched.base.errors import Refused, RotaError, UsageError
 from rota.sched.base.sealing import temporary_key
 from rota.sched.base.storable import loads
 from rota.sched.client import default
+from rota.sched.client.apply import declared_calendars
 from rota.sched.client.client import Client
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Suspend
@@ -48,6 +49,7 @@ from rota.sched.handlers.hooks import enter
 from rota.sched.member.lifecycle import Interrupted, interrupt
 from rota.sched.member.settings import Settings
 from rota.sched.scheduler.simulated import SimulatedScheduler
+from rota.sched.store.common.apply import apply_calendars
 from rota.sched.store.shared_links import SharedLink
 from rota.sched.store.sql.sandbox_store import SandboxStore
 from rota.sched.store.transaction import Steps, Transaction, transaction
@@ -236,6 +238,8 @@ class Sandbox:
         self._hooks.enter_context(temporary_key())
         self._hooks.enter_context(default.standing_in(app, clients))
         try:
+            if calendars := declared_calendars(app):
+                self._own_client.run(transaction()(apply_calendars)(self._store, calendars))
             self._await(enter(self._hooks, app.worker_hooks), self._in_hooks)
         except BaseException:
             self.close()

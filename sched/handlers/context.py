@@ -5,7 +5,7 @@ import operator
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from contextvars import ContextVar
-from datetime import datetime
+from datetime import date, datetime
 from typing import Any, Literal, Protocol, TypeVar, Unpack, overload
 
 lazy import psycopg
@@ -49,6 +49,13 @@ class Context(Protocol):
     @property
     def scheduled_for(self) -> datetime:
         """The time for which the run was scheduled, in UTC, however late it starts. With `job_id`, it identifies the run."""
+
+    @property
+    def nominal_date(self) -> date | None:
+        """The date of the tick in the schedule's zone, before its calendar has moved it. A payroll that has rolled to the 29th gets the 31st.
+
+        None if the job has no calendar, and for a triggered run. The value is the same for every attempt and redrive.
+        """
 
     @property
     def is_catchup(self) -> bool:

@@ -23,7 +23,7 @@ from rota.sched.model.former_times import times_since
 from rota.sched.model.states import STATES
 from rota.sched.timing.backlog import Backlog
 from rota.sched.timing.plan import Skipped
-from rota.sched.timing.ticks import ticks_after
+from rota.sched.timing.ticks import nominal_of, ticks_after
 from rota.sched.timing.zones import instant_in
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.timing.schedule import Schedule
@@ -132,12 +132,16 @@ class Recorded(NamedTuple):
 
 
 class Fill(NamedTuple):
-    """A new run for a missed tick. `backfill` says who has asked for it, and why the tick was missed."""
+    """A new run for a missed tick. `backfill` says who has asked for it, and why the tick was missed.
+
+    nominal: the tick's local date before the roll, if its schedule has a calendar.
+    """
 
     tick: str
     due_at: str
     ready_at: str
     backfill: str
+    nominal: str | None = None
 
 
 def instants(how: Backfill, tz: str) -> tuple[datetime, datetime]:
@@ -165,7 +169,7 @@ def no_ticks(schedule: Schedule, first: str, gaps: Iterable[Gap], job: Mapping[s
     first: the first tick of the range. If the range begins well before the starting point, the user is asking for
         earlier intervals, too. The starting point then stays a gap, so that the backfilled intervals have no hole.
     """
-    if schedule.every is None or schedule.start is not None:
+    if schedule.every is None or schedule.start or schedule.anchor:
         return set()
     submit = job["created_at"] if job["created_at"] < shifted(first, max(schedule.every, 1)) else ""
     origin = first if first == times_since(job["changes"]) else submit
@@ -210,6 +214,16 @@ def find_gaps(
     return gaps, left
 
 
+def at_present_ticks(rows: Iterable[Recorded], moved: Mapping[str, str], cursor: str) -> list[Recorded]:
+    """Lets the rows that an earlier version of the calendar has left count for the ticks that it has now.
+
+    moved: the result of `other_times`.
+    cursor: the job's next tick. If it has stayed in place at a change of the calendar, it is yet to run for an earlier tick.
+    """
+    coming = [Recorded(cursor, "waiting", None, cursor, False)] if cursor in moved else []
+    return [row._replace(tick=moved.get(row.tick, row.tick)) for row in (*rows, *coming)]
+
+
 def is_ruled_out(outcome: str, reason: str | None) -> bool:
     """Whether a person or the handler has decided that the tick of an ended run shall not run."""
     return outcome in {"cancelled", "discarded"} and not (reason or "").startswith(BY_OVERLAP)
@@ -233,7 +247,7 @@ def _gap(tick: str, row: Recorded, changes: Sequence[Mapping[str, Any]]) -> Gap:
     return Gap(tick, skip.policy, skip.said_from(row.tick))
 
 
-def fills(gaps: Iterable[Gap], how: Backfill, now: datetime) -> list[Fill]:
+def fills(schedule: Schedule, gaps: Iterable[Gap], how: Backfill, now: datetime) -> list[Fill]:
     """Returns a new run for each gap.
 
     Their due times differ even if `how.spacing` is 0, because runs that wait for a limit start in order of due time.
@@ -242,7 +256,8 @@ def fills(gaps: Iterable[Gap], how: Backfill, now: datetime) -> list[Fill]:
     for n, gap in enumerate(gaps):
         message = f"backfilled by {how.by} ({gap.reason}: {gap.detail})"
         due = rfc3339(first + n * step)
-        found.append(Fill(gap.scheduled_for, due, due if how.spacing else rfc3339(now), message))
+        nominal = schedule.calendar and str(nominal_of(schedule, datetime.fromisoformat(gap.scheduled_for)).date())
+        found.append(Fill(gap.scheduled_for, due, due if how.spacing else rfc3339(now), message, nominal))
     return found
 
 

@@ -11,11 +11,13 @@ from datetime import datetime
 from typing import Any, Literal, NamedTuple
 
 from rota.sched.base import storable
+from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import UsageError
 from rota.sched.model.edits import Definition, Update, differences
 from rota.sched.model.policy import NO_POLICY, NUMBERS, OWN, Policy
 from rota.sched.model.request import stored_text
 from rota.sched.timing.backlog import Backlog
+from rota.sched.timing.calendars import Calendar, is_code
 from rota.sched.timing.schedule import Schedule, as_given
 from rota.sched.timing.ticks import first_tick, next_tick
 lazy from rota.sched.model.job import NewJob
@@ -24,6 +26,7 @@ lazy from rota.sched.model.job import NewJob
 class Applied(NamedTuple):
     """A difference between the code and the store, and what is done about it.
 
+    name: that of a schedule, or `calendar NAME`.
     what: `added`, `changed` or `removed`. `ended` if the declared schedule has no further tick.
     before, after: the fields that differ, with their old and new values.
     next_ticks: the next three ticks of a schedule that was changed.
@@ -39,6 +42,9 @@ class Applied(NamedTuple):
 DECLARES, UNSTORED = "declares", "schedules_not_stored"
 """The figures of a worker with the hashes of its schedules, and with the reason why the store has other ones."""
 
+CALENDAR = "calendar "
+"""Precedes the name of a calendar among the names of schedules, which have no blanks."""
+
 SUBMITTED = ""
 """Stands in the place of an app for the `Memory` of a schedule that was submitted."""
 
@@ -53,6 +59,7 @@ class Memory(NamedTuple):
         gone, an apply takes this as `runs`, unless history shows that a cancel ended the job earlier.
     pause: who had paused the job when it was cancelled, and why.
     was_cancelled: whether a cancel has ended the job.
+    anchor: that of the job's schedule, from which a recurrence rule without a start counts.
     """
 
     job: str | None = None
@@ -61,15 +68,24 @@ class Memory(NamedTuple):
     finally_runs: int = 0
     pause: list[Any] | None = None
     was_cancelled: bool = False
+    anchor: str | None = None
 
     def of_job(self, job_id: str, schedule: Schedule | None, cursor: datetime, runs: int) -> Memory:
         """Returns the record for a job that exists, whose next tick is `cursor`, and which has had `runs` runs."""
-        runs = max(self.runs, runs)
+        runs, anchor = max(self.runs, runs), rfc3339(schedule.anchor) if schedule and schedule.anchor else None
         if schedule is None or schedule.max_runs is None:
-            return Memory(job_id, self.request, runs, runs)
+            return Memory(job_id, self.request, runs, runs, anchor=anchor)
         ticks = None if schedule.end is None else Backlog(schedule, cursor, max(cursor, schedule.end)).count()
-        return Memory(
-            job_id, self.request, runs, min(max(runs, schedule.max_runs), runs + (ticks or schedule.max_runs))
+        finally_runs = min(max(runs, schedule.max_runs), runs + (ticks or schedule.max_runs))
+        return Memory(job_id, self.request, runs, finally_runs, anchor=anchor)
+
+    def continued(self, schedule: Schedule, *, replaces: bool = False) -> Schedule:
+        """Returns the schedule for a new job. It keeps its phase if it `replaces` a job, and a rule goes on with its COUNT."""
+        counts = "COUNT=" in (schedule.rrule or "")
+        return (
+            replace(schedule, anchor=datetime.fromisoformat(self.anchor))
+            if self.anchor and (replaces or counts)
+            else schedule
         )
 
     def cancelled(self, by: str | None, reason: str | None) -> Memory:
@@ -90,11 +106,11 @@ def memories_text(by_app: Mapping[str, Memory]) -> str:
 def next_run(schedule: Schedule, runs: int, now: datetime) -> datetime | None:
     """The first tick of a schedule that is stored now, and has already made `runs` runs. None if it has ended.
 
-    Raises UsageError if a schedule without an end never fires.
+    Raises UsageError if a schedule that cannot end never fires.
     """
     if schedule.max_runs is not None and runs >= schedule.max_runs:
         return None
-    return first_tick(schedule, now) if schedule.end is None else next_tick(schedule, now, now)
+    return next_tick(schedule, now, now) if schedule.end or schedule.rrule else first_tick(schedule, now)
 
 
 def runs_so_far(schedule: Any, left: int | None, counted: int | None) -> int:
@@ -124,13 +140,32 @@ def stored_schedule(value: Any) -> Schedule | None:
         return None
 
 
+def calendar_names(job: Mapping[str, Any]) -> set[str]:
+    """The stored calendars that the schedule in a job's row needs, also for its former times."""
+    versions = (job["schedule"], *(change.get("from") for change in job["changes"]))
+    names = (each.get("calendar") for each in versions if isinstance(each, dict))
+    return {name for name in names if isinstance(name, str) and not is_code(name)}
+
+
+def schedule_in(job: Mapping[str, Any], fields: Any = None) -> Schedule | None:
+    """Parses the schedule of a job's row, or the `fields` of a former one, so that it can compute ticks.
+
+    None if it is invalid, or if its calendar is not among the row's `calendars` (`common/job_calendars.py`).
+    """
+    schedule = stored_schedule(job["schedule"] if fields is None else fields)
+    if schedule is None or schedule.own_calendar is None:
+        return schedule
+    calendar = job.get("calendars", {}).get(schedule.own_calendar)
+    return calendar and schedule.using(calendar)
+
+
 def with_stored_ticks(job: NewJob, row: Mapping[str, Any]) -> NewJob:
     """Lets a declared interval go on counting elapsed time if it is stored so, and the code has not changed its times."""
     stored, given = stored_schedule(row["schedule"]), as_given(job.when) if isinstance(job.when, Schedule) else None
     same = (
         stored
         and given
-        and all(getattr(stored, name) == getattr(given, name) for name in ("every", "tz", "start", "local"))
+        and all(getattr(stored, name) == getattr(given, name) for name in ("every", "months", "tz", "start", "local"))
     )
     return job._replace(when=given) if given and same else job
 
@@ -148,6 +183,16 @@ def difference(row: Mapping[str, Any] | None, job: NewJob) -> Applied | None:
         if getattr(old, field) != getattr(new, field):
             before[field], after[field] = getattr(old, field), getattr(new, field)
     return Applied(name, "changed", before, after)
+
+
+def calendar_difference(old: Calendar | None, new: Calendar) -> Applied | None:
+    """The difference between a declared calendar and the stored one. None if there is none."""
+    if old == new:
+        return None
+    before, after = old.to_json() if old else {}, new.to_json()
+    fields = [name for name in before | after if before.get(name) != after.get(name)]
+    before, after = ({name: each.get(name) for name in fields} for each in (before, after))
+    return Applied(CALENDAR + new.name, "changed" if old else "added", before if old else {}, after)
 
 
 def update_to(job: NewJob, by: str, reason: str | None = None) -> Update:
@@ -168,4 +213,6 @@ def _definition(row: Mapping[str, Any]) -> Definition:
     except UsageError, TypeError:
         policy = NO_POLICY
     args = stored_text(json.loads(stored_text(row["args"])))
-    return Definition(row["handler"], row["queue"], row["tenant"], args, stored_schedule(row["schedule"]), policy)
+    when = stored_schedule(row["schedule"])
+    when = replace(when, anchor=None) if when and when.anchor else when
+    return Definition(row["handler"], row["queue"], row["tenant"], args, when, policy)

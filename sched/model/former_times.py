@@ -3,18 +3,25 @@
 The job's record of changes has them: an entry that changes the times has the former fields, and a `Switch`.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from bisect import bisect
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import takewhile
 from typing import Any, NamedTuple
 
-from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.base.durations import rfc3339
+from rota.sched.model.declared_schedules import schedule_in
+from rota.sched.timing.business_days import FARTHEST
+from rota.sched.timing.calendars import Calendar
 from rota.sched.timing.edit import RULES, Switch
-from rota.sched.timing.ticks import ticks_after
+from rota.sched.timing.ticks import next_tick, ticks_after
+from rota.sched.timing.zones import instant_of, zone
 lazy from rota.sched.timing.schedule import Schedule
 
 type Changes = Sequence[Mapping[str, Any]]
 
+_DAY = timedelta(days=1)
 _EARLIEST = datetime.fromisoformat("0010-01-01T00:00Z")
 """The earliest start of a range. The search for ticks also reads earlier times, which would overflow in the year 1."""
 
@@ -57,7 +64,7 @@ def passed_ticks(
         switch, later = Switch.from_json(entry["switch"]), found[0]
         found[0] = later._replace(after=switch.first.astimezone(UTC), first=True)
         fields = later.schedule.to_json() | {name: value for name, value in entry["from"].items() if name in RULES}
-        former = stored_schedule({name: value for name, value in fields.items() if value is not None})
+        former = schedule_in(job, {name: value for name, value in fields.items() if value is not None})
         if former is None or switch.until is None or switch.anchor is None:
             unknown_until = datetime.fromisoformat(entry["at"])
             break
@@ -69,10 +76,46 @@ def passed_ticks(
 
 def is_passed_tick(job: Mapping[str, Any], tick: str) -> bool:
     """Whether a time is known to be one of the `passed_ticks` of a job's row."""
-    schedule, at = stored_schedule(job["schedule"]), datetime.fromisoformat(tick)
+    schedule, at = schedule_in(job), datetime.fromisoformat(tick)
     if schedule is None or tick < times_since(job["changes"]):
         return False
     return any(passed_ticks(schedule, job, at, at))
+
+
+def other_times(schedule: Schedule, ticks: Iterable[datetime], changes: Changes) -> dict[str, str]:
+    """Maps the times that these ticks may have had under other versions of their calendar to the ticks.
+
+    The store keeps no earlier version. But under any calendar, a tick keeps its time of day. A business day also keeps its
+    month, and a tick that rolls past another nominal time meets it.
+    """
+    if not schedule.rolls and schedule.business_day is None:
+        return {}
+    unmoved = replace(schedule, calendar=Calendar("always", weekend=()), roll="skip") if schedule.rolls else None  # type: ignore[arg-type]
+    edits, found = [each["at"] for each in retimings(changes)], {}
+    for tick in ticks:
+        wall, own = tick.astimezone(zone(schedule.tz)).replace(tzinfo=None), rfc3339(tick)
+        for each in _in_reach(unmoved, wall, back=schedule.roll == "previous") if unmoved else _in_month(wall):
+            other = rfc3339(instant_of(each, schedule.tz))
+            if other != own and bisect(edits, other) == bisect(edits, own):
+                found[other] = own
+    return found
+
+
+def _in_month(wall: datetime) -> Iterator[datetime]:
+    return (each for n in range(-30, 31) if (each := wall + n * _DAY).month == wall.month)
+
+
+def _in_reach(unmoved: Schedule, wall: datetime, *, back: bool) -> Iterator[datetime]:
+    """The local times from a tick's nominal time, in the direction of the roll, up to but without the neighbouring one."""
+
+    def is_nominal(local: datetime) -> bool:
+        at = instant_of(local, unmoved.tz)
+        return next_tick(unmoved, at - timedelta.resolution, at) == at
+
+    step = -_DAY if back else _DAY
+    nominal = next(filter(is_nominal, (wall - n * step for n in range(FARTHEST + 1))), wall)
+    yield nominal
+    yield from takewhile(lambda each: not is_nominal(each), (nominal + n * step for n in range(1, FARTHEST + 1)))
 
 
 def times_since(changes: Changes) -> str:

@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339
-from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.model.declared_schedules import schedule_in
 from rota.sched.timing.plan import advance_all
 
 
@@ -30,7 +30,7 @@ def at_resume(job: Mapping[str, Any], now: str) -> AtResume | None:
         return None
     if job["schedule"] is None:
         return AtResume(1, None)
-    if (schedule := stored_schedule(job["schedule"])) is None:
+    if (schedule := schedule_in(job)) is None:
         return AtResume(0, None)
     cursor, due, at = map(datetime.fromisoformat, (job["scheduled_for"], job["next_run_at"], now))
     plan = advance_all(schedule, job["id"], cursor, due, at, left=job["runs_left"])

@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, fields, replace
-from datetime import timedelta
+from datetime import date, timedelta
 from typing import Any
 
 from rota.sched.base.arguments import check_count, quoted
@@ -40,6 +40,7 @@ _NOTES = (
     "clean_up",
     "after_cancel",
     "after_alert",
+    "nominal_date",
 )
 _RETIRED = ("outcomes", "timers")
 """Fields that earlier releases have stored in the policies of runs. `from_json` skips them."""
@@ -145,6 +146,8 @@ class Policy:
     after_cancel: set for a clean-up, and for the jobs that descend from it. To prevent endless loops, they get no clean-up.
     after_alert: set for the job of an app's `on_dead`, and for the jobs that descend from it. To prevent endless loops, their
         deaths do not call the app's `on_dead` either, unless the run in `dead` has since succeeded.
+    nominal_date: the local date of the tick before a calendar has moved it, as text. Only the runs of a schedule with a
+        calendar have this, and never the job.
     """
 
     retry: Mapping[str, Any] | None = None
@@ -164,6 +167,7 @@ class Policy:
     clean_up: bool | None = None
     after_cancel: bool | None = None
     after_alert: bool | None = None
+    nominal_date: str | None = None
 
     def __bool__(self) -> bool:
         return self is not NO_POLICY and self != NO_POLICY
@@ -205,6 +209,13 @@ def given(values: Mapping[str, Any]) -> dict[str, Any]:
 def stored_field(policy: object, name: str) -> Any:
     """Returns a field of the policy in a row. None if the field is missing, or if the policy is not a JSON object."""
     return policy.get(name) if isinstance(policy, dict) else None
+
+
+def with_nominal(policy: str | None, day: date | str | None) -> str | None:
+    """Returns the policy of a run as JSON text, from that of its job and the nominal date of its tick."""
+    if day is None:
+        return policy
+    return json.dumps({**json.loads(policy or "{}"), "nominal_date": str(day)}, ensure_ascii=False)
 
 
 def to_columns(whole: Mapping[str, Any] | None) -> dict[str, Any]:

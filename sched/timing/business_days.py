@@ -15,7 +15,7 @@ lazy from rota.sched.timing.calendars import Calendar
 lazy from rota.sched.timing.policies import Roll
 
 _DAY = timedelta(days=1)
-_FARTHEST = 366
+FARTHEST = 366
 """The most days by which a time rolls."""
 
 
@@ -81,7 +81,7 @@ class Rolled:
 
     def _closed(self, day: date, step: timedelta) -> Iterator[date]:
         """The closed days that directly follow or precede a day."""
-        return takewhile(lambda each: not self._is_open(each), (day + n * step for n in range(1, _FARTHEST + 1)))
+        return takewhile(lambda each: not self._is_open(each), (day + n * step for n in range(1, FARTHEST + 1)))
 
     def _is_open(self, day: date) -> bool:
         return self.calendar.is_open(day) and day not in self.without

@@ -1016,7 +1016,13 @@ MUTATIONS = (
     Mutation(
         "crossing-explain-forgets-skipped-ticks",
         0,
-        (Edit("sched/client/show.py", "if row := (yield from _skipped(store, whole, tick)):", "if row := None:"),),
+        (
+            Edit(
+                "sched/client/show.py",
+                "if row := (yield from _skipped(store, replace(whole, job=timed), tick)):",
+                "if row := None:",
+            ),
+        ),
         (f"{CROSSINGS}[118]",),
     ),
     Mutation(

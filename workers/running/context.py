@@ -9,7 +9,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from copy import deepcopy
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from functools import partial
 from inspect import CORO_CREATED, getcoroutinestate
@@ -129,6 +129,11 @@ class RunContext(CallingRun, SharingRun):
     @property
     def scheduled_for(self) -> datetime:
         return datetime.fromisoformat(self._attempt.run.key.scheduled_for)
+
+    @property
+    def nominal_date(self) -> date | None:
+        day = self._whole.policy.nominal_date
+        return None if day is None else date.fromisoformat(day)
 
     @property
     def idempotency_key(self) -> str:

@@ -22,7 +22,7 @@ from rota.sched.client.explain.redrives import with_redrives
 from rota.sched.client.explain.upcoming import blocked, not_due, own_time
 from rota.sched.client.lists import full_id
 from rota.sched.client.plans import Plan, single
-from rota.sched.client.show import naming, showing
+from rota.sched.client.show import computable, naming, showing
 from rota.sched.model.hosted_tasks import Reader, find_task, task_of
 from rota.sched.model.job import KEY_SECONDS
 from rota.sched.model.waits import waits_for
@@ -205,7 +205,8 @@ def _own_reasons(
     store: Store, view: JobView, status: StatusView, target: str, schedule: Row | None = None
 ) -> Plan[list[Finding]]:
     """Like `_findings`, but offers to redrive a dead member only if that can help."""
-    reasons = _findings(view, status, target, schedule)
+    timed = replace(view, job=(yield from computable(store, view.job)))
+    reasons = _findings(timed, status, target, (yield from computable(store, schedule)))
     for job_id in view.needs["dead"][: view.needs["blocking"]] if view.needs else ():
         member = yield from _judged(store, (yield store.show(job_id, None, 1)))
         reasons = [with_dead_member(each, member) for each in reasons]

@@ -300,7 +300,7 @@ def _span(times: tuple[str, str]) -> str:
 
 
 def _local(local: tuple[str, Fire] | None) -> str:
-    """The local time of a tick, and what a clock change does to it."""
+    """The local time of a tick, and what a calendar or a clock change does to it."""
     if local is None:
         return ""
     zone, fire = local

@@ -4,10 +4,9 @@ from datetime import datetime
 
 from rota.sched.base.errors import RotaError
 from rota.sched.client.explain.findings import Finding, do, job_name, missing_members, queue_of, queue_paused, say
-from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.model.declared_schedules import schedule_in, stored_schedule
 from rota.sched.model.paused import at_resume
 from rota.sched.model.waits import AWAITED, waits_for
-from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import Fire, fire_at
 lazy from rota.sched.store.status import StatusView
 lazy from rota.sched.store.views import Row
@@ -61,10 +60,11 @@ def own_time(job: Row | None, now: str) -> list[Finding]:
 
 
 def _local(job: Row) -> tuple[str, Fire] | None:
-    """The zone of a schedule, and its next tick in that zone."""
+    """The zone of a schedule, and its next tick in that zone, with the reason why it has moved."""
+    if (schedule := schedule_in(job)) is None:
+        return None
     try:
-        schedule, tick = Schedule.from_json(job["schedule"]), datetime.fromisoformat(job["scheduled_for"])
-        fire = fire_at(schedule, tick)
+        fire = fire_at(schedule, datetime.fromisoformat(job["scheduled_for"]))
     except RotaError, ValueError, TypeError, OverflowError:  # the row was edited by hand, or the calendar ends
         return None
     return schedule.tz, fire

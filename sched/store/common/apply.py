@@ -7,26 +7,28 @@ cancelled. It gets a new job if its declaration still allows a *tick* (a time to
 An app and a name identify a declared schedule, so it keeps its count when the code gives it another tenant.
 """
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any
 
 from rota.sched.base.errors import Conflict, Refused
 from rota.sched.model.declared_schedules import (
+    CALENDAR,
     Applied,
     Memory,
+    calendar_difference,
     difference,
     memories,
     memories_text,
     next_run,
     owner,
     runs_so_far,
-    stored_schedule,
     update_to,
     with_stored_ticks,
 )
 from rota.sched.model.edits import Cancel, Pause, next_ticks
+from rota.sched.store.common.calendars import bound, read_calendars, write_calendar
 from rota.sched.store.common.calls_by_name import unchecked, with_seals
 from rota.sched.store.common.changes import LockedJob, note_declared
 from rota.sched.store.common.large_args import whole
@@ -34,9 +36,30 @@ from rota.sched.store.common.schedule_jobs import after_end, continue_at, end_lo
 from rota.sched.store.common.submit import submit_jobs
 from rota.sched.store.views import Filter, Row
 from rota.sched.timing.edit import Exhausted
+from rota.sched.timing.schedule import Schedule
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.timing.calendars import Calendar
+
+
+def apply_calendars(
+    store: Store, calendars: Sequence[Calendar], keeps: Collection[tuple[str, str]] = ()
+) -> Steps[list[Applied]]:
+    """Stores declared calendars, and returns what differed. It removes none, because any schedule may use them.
+
+    keeps: the stored versions that have to stay, each as `calendar NAME` and its stamp.
+    """
+    if not calendars:
+        return []
+    yield from store.lock_declarations()
+    stored, done = (yield from read_calendars(store, {each.name for each in calendars})), []
+    for new in sorted(calendars, key=lambda each: each.name):
+        old = stored.get(new.name)
+        if not (old and (CALENDAR + old.name, old.stamp) in keeps) and (step := calendar_difference(old, new)):
+            yield from write_calendar(store, new)
+            done.append(step)
+    return done
 
 
 def apply_schedules(  # noqa: PLR0913 - the whole request
@@ -117,6 +140,7 @@ class _Apply:
 
         `row` is the stored schedule with that name.
         """
+        job = job._replace(when=(yield from bound(self.store, schedule_of(job))))
         if row is None or owner(row["policy"]) != self.app:
             return (yield from self._without_row(job, row))
         job = with_stored_ticks(job, row)
@@ -127,7 +151,7 @@ class _Apply:
         if (memory.job, memory.request) != (row["id"], job.request):
             cursor = datetime.fromisoformat(row["scheduled_for"])
             runs = runs_so_far(row["schedule"], row["runs_left"], None)
-            self._learn(job, memory.of_job(row["id"], stored_schedule(row["schedule"]), cursor, runs))
+            self._learn(job, memory.of_job(row["id"], _stored(row["schedule"], job), cursor, runs))
         return None
 
     # A schedule that has a row.
@@ -178,12 +202,12 @@ class _Apply:
 
     def _add(self, job: NewJob, memory: Memory) -> bool:
         """Plans a new job for `finish` to store, unless the schedule has ended. Returns whether it has planned one."""
-        schedule = schedule_of(job)
+        schedule = memory.continued(schedule_of(job), replaces=job.name in self.before).anchored(self.now)
         first = next_run(schedule, memory.runs, self.now)
         if first is None:
             self._learn(job, memory)
             return False
-        self.new.append((job, memory))
+        self.new.append((job._replace(when=schedule), memory))
         self._learn(job, memory.of_job(job.id, schedule, first, memory.runs))
         return True
 
@@ -205,6 +229,11 @@ class _Apply:
         changed = {name: memories_text({**self.known[name], self.app: memory}) for name, memory in self.learned.items()}
         if changed:
             yield from self.store.write_declarations(changed)
+
+
+def _stored(value: Any, job: NewJob) -> Schedule:
+    """A stored schedule that equals the declared one, with its anchor and the calendar of `job`."""
+    return replace(Schedule.from_json(value), days=schedule_of(job).days)
 
 
 def _pause_of_runs(store: Store, job_id: str | None) -> Steps[list[Any] | None]:

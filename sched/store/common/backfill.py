@@ -18,11 +18,12 @@ from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import RunKey
 from rota.sched.model import backfill as rules
 from rota.sched.model.backfill import PORTION, UNKNOWN, Backfill, Backfilled, Gap
-from rota.sched.model.declared_schedules import stored_schedule
-from rota.sched.model.former_times import passed_ticks
+from rota.sched.model.declared_schedules import schedule_in
+from rota.sched.model.former_times import other_times, passed_ticks
 from rota.sched.model.on_cancel import OUTCOMES
 from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
+from rota.sched.store.common.job_calendars import with_calendars
 from rota.sched.store.common.needs.graph import has_finished_work
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, Row
@@ -39,6 +40,7 @@ def next_batch(store: Store, how: Backfill) -> Steps[tuple[Backfilled, Backfill 
     job = next(iter((yield from store.rows("job", Filter(job=job_id)))), None)
     if job is None:
         raise NotFound(f"job {job_id} has no further ticks, so the store has no schedule to backfill: submit new jobs")
+    (job,) = yield from with_calendars(store, [job])
     schedule = _schedule(job_id, job)
     cursor = datetime.fromisoformat(job["scheduled_for"])
     start, end = rules.instants(how, schedule.tz)
@@ -51,7 +53,10 @@ def next_batch(store: Store, how: Backfill) -> Steps[tuple[Backfilled, Backfill 
     if not ticks:
         return batch, None
     texts = [rfc3339(tick) for tick in ticks]
-    rows = yield from store.recorded(job_id, texts[0], texts[-1], glance=how.dry and how.glance)
+    moved = other_times(schedule, ticks, job["changes"])
+    low, high = min([texts[0], *moved]), max([texts[-1], *moved])
+    rows = yield from store.recorded(job_id, low, high, glance=how.dry and how.glance)
+    rows = rules.at_present_ticks(rows, moved, job["scheduled_for"])
     keep, now = (yield from store.kept_seconds()), (yield from store.clock())
     kept_from = "" if keep is None else shifted(rfc3339(now), -keep)[:10]  # stores drop whole days
     batch.gaps, batch.left = rules.find_gaps(texts, rows, job["changes"], kept_from)
@@ -60,7 +65,7 @@ def next_batch(store: Store, how: Backfill) -> Steps[tuple[Backfilled, Backfill 
     yield from _leave_out(store, job, batch, still_wanted=how.still_wanted)
     if how.spacing:  # the rate also counts the runs of an interrupted backfill
         how = rules.after(how, [row.at for row in rows if row.backfilled and row.state in STATES])
-    fills = rules.fills([gap for gap in batch.gaps if how.unknown or gap.reason != UNKNOWN], how, now)
+    fills = rules.fills(schedule, [gap for gap in batch.gaps if how.unknown or gap.reason != UNKNOWN], how, now)
     if fills and not how.dry:
         yield from store.add_fills(job_id, schedule, fills)
     batch.runs = [RunKey(job_id, fill.tick) for fill in fills]
@@ -93,7 +98,7 @@ def _cleaned_up(store: Store, job: Row, gaps: Sequence[Gap]) -> Steps[set[Gap]]:
 def _schedule(job_id: str, job: Row) -> Schedule:
     if job["schedule"] is None:
         raise Refused(f"job {job_id} runs once, and only schedules have ticks to backfill: see `rota show {job_id}`")
-    schedule = stored_schedule(job["schedule"])
+    schedule = schedule_in(job)
     if schedule is None:
         raise Refused(f"the schedule of job {job_id} cannot be computed: correct it with `rota update {job_id}`")
     return schedule

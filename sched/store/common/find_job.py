@@ -14,6 +14,7 @@ from rota.sched.model.inheritance import INHERITANCE
 from rota.sched.model.limits.held import is_paused
 from rota.sched.model.needs import OPEN
 from rota.sched.model.paused import at_resume, is_stopped
+from rota.sched.store.common.job_calendars import with_calendars
 from rota.sched.store.common.limits.admission import add_causes
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, Row
@@ -186,8 +187,8 @@ def describe(store: Store, rows: Sequence[Row]) -> Steps[list[Row]]:
     yield from add_causes(store, [run for run in found if run.get("state") == "held" and not is_paused(run)])
     if paused := [*filter(is_stopped, found)]:
         now = rfc3339((yield from store.clock()))
-        for job in paused:
-            job["at_resume"] = at_resume(job, now)
+        for job, whole in zip(paused, (yield from with_calendars(store, paused)), strict=True):
+            job["at_resume"] = at_resume(whole, now)
     yield from add_recovered(store, found)
     return found
 

@@ -95,6 +95,12 @@ JOB_TO_RUN = columns(COPIED)
 """The columns that a run copies from its job."""
 
 
+def with_nominal(policy: str, day: str) -> str:
+    """SQL for the policy of a run. It mirrors `rota.sched.model.policy.with_nominal`."""
+    merged = f"coalesce({policy}, '{{}}') || jsonb_build_object('nominal_date', {day})"
+    return f"case when {day} is null then {policy} else {merged} end"
+
+
 def whole_policy(of: str, *, job: bool = False) -> str:
     """SQL for a row's policy, including the entries that are stored in columns of their own.
 

@@ -13,6 +13,7 @@ from rota.sched.model.attempts import ACTED_OUTSIDE, AFTER_COMMIT
 from rota.sched.model.backfill import Fill, Recorded, rest_of_series
 from rota.sched.model.limits.gates import gates
 from rota.sched.model.planning import takes_turns
+from rota.sched.model.policy import with_nominal
 from rota.sched.model.run import Run, claimed
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.limits import limits_of
@@ -46,7 +47,7 @@ def add_fills(store: Base, job_id: str, schedule: Schedule, fills: Sequence[Fill
     (job,) = yield Query(sa.select(t.job).where(t.job.c.id == job_id))
     runs = [
         claimed(job, fill.tick, fill.due_at, fill.ready_at)._replace(
-            ready_at=fill.ready_at, catchup=True, backfill=fill.backfill
+            ready_at=fill.ready_at, catchup=True, backfill=fill.backfill, policy=with_nominal(job.policy, fill.nominal)
         )
         for fill in fills
     ]

@@ -12,8 +12,10 @@ import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.backfill import GIVE_WAY
 from rota.sched.model.limits import gates, only_alone
-from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
+from rota.sched.model.planning import Beside, Due, TickPlan, own_calendar, replaced_by, takes_turns
+from rota.sched.model.policy import with_nominal
 from rota.sched.model.run import Run, claimed, expiry, never_ran
+from rota.sched.store.common.calendars import read_calendars
 from rota.sched.store.common.needs.graph import cancel_children
 from rota.sched.store.pauses import StoredPause
 from rota.sched.store.sql import tables as t
@@ -59,9 +61,11 @@ def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
     rows = yield Query(_DUE_SCHEDULES, {"now": now, "limit": limit, "queues": queues})
     rows += yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)).with_for_update(skip_locked=True))
     ticks = TickPlan(datetime.fromisoformat(now))
+    calendars = yield from read_calendars(store, {name for row in rows if (name := own_calendar(row.schedule))})
     for row in rows:
+        calendar = calendars.get(own_calendar(row.schedule) or "")
         ahead = [datetime.fromisoformat(at) for at in json.loads(row.ahead or "[]")]
-        job = Due(row.id, row.scheduled_for, row.schedule, row.runs_left, row.missed, row.zone_data, ahead)
+        job = Due(row.id, row.scheduled_for, row.schedule, row.runs_left, row.missed, row.zone_data, ahead, calendar)
         live, beside = (yield from _alive(row.id)) if takes_turns(row.schedule) else (0, None)
         ticks.add(job, live=live, beside=beside)
     runs, cancelled = yield from apply(store, ticks, member)
@@ -87,7 +91,7 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
     for fire in ticks.fired:
         job, tick = jobs[fire.job_id], rfc3339(fire.at)
         run = claimed(job, tick, job.next_run_at if tick == job.scheduled_for and not fire.several else tick, now)
-        run = run._replace(catchup=fire.catchup, missed=fire.missed)
+        run = run._replace(catchup=fire.catchup, missed=fire.missed, policy=with_nominal(run.policy, fire.nominal))
         mine = gates(limits(job), run, alone=takes_turns(job.schedule))
         # `fire.waits` says that the run has to wait for earlier runs of its job. Without it, only real limits can hold
         # the run, and the rule against overlap cannot. If a user's change has created the run (`member` is None), a

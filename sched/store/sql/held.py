@@ -1,5 +1,6 @@
 """Statements that pause and update runs which wait for a limit, in the SQL store (`sched/store/common/limits/held.py`)."""
 
+import json
 from collections.abc import Sequence
 
 import sqlalchemy as sa
@@ -7,6 +8,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits.gates import gates
 from rota.sched.model.limits.held import HeldRun
+from rota.sched.model.policy import stored_field, with_nominal
 from rota.sched.model.run import Run, expiry
 from rota.sched.store.pauses import StoredPause, run_target
 from rota.sched.store.sql import pauses
@@ -65,7 +67,9 @@ def inherit(store: Base, job_id: str, ticks: Sequence[str]) -> Steps[None]:
     ((queue, args, policy),) = yield Query(sa.select(_j.queue, _j.args, _j.policy).where(_j.id == job_id))
     runs = (yield from store.runs_of([RunKey(job_id, tick) for tick in ticks])).values()
     yield from store.write(
-        run._replace(queue=queue, args=args, policy=policy, expires_at=expiry(run.due_at, policy)) for run in runs
+        run._replace(queue=queue, args=args, policy=with_nominal(policy, day), expires_at=expiry(run.due_at, policy))
+        for run in runs
+        for day in [stored_field(json.loads(run.policy or "{}"), "nominal_date")]
     )
 
 

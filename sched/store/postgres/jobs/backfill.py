@@ -17,6 +17,7 @@ from rota.sched.store.postgres.fragments import (
     gates,
     late,
     tick,
+    with_nominal,
 )
 from rota.sched.store.postgres.jobs.claim import expires
 from rota.sched.store.postgres.jobs.steps import clear_expiry
@@ -56,11 +57,11 @@ ADD = f"""
 with added as (
   insert into rota.run (job_id, scheduled_for, part, state, {JOB_TO_RUN},
     due_at, claimed_at, ready_at, expires_at, catchup, backfill, limits)
-  select j.id, x.tick, j.part, 'waiting', {columns(COPIED, "j")},
+  select j.id, x.tick, j.part, 'waiting', {columns(COPIED, "j", policy=with_nominal("j.policy", "x.nominal"))},
     x.due_at, x.ready_at, x.ready_at, {expires("x.due_at")}, true, x.backfill, j.limits
   from (select j.*, {gates("j", "j.id", ALONE)} as limits from rota.job j where j.id = %(id)s offset 0) j,
-    unnest(%(tick)s::timestamptz[], %(due_at)s::timestamptz[], %(ready_at)s::timestamptz[], %(backfill)s::text[])
-      x(tick, due_at, ready_at, backfill)
+    unnest(%(tick)s::timestamptz[], %(due_at)s::timestamptz[], %(ready_at)s::timestamptz[], %(backfill)s::text[],
+      %(nominal)s::text[]) x(tick, due_at, ready_at, backfill, nominal)
   returning ready_at
 ),
 unwaited as (delete from rota.step where job_id = %(id)s and scheduled_for = any(%(tick)s::timestamptz[]) and ended_at is null and call_of is null),

@@ -16,20 +16,23 @@ from operator import itemgetter
 
 from rota.sched.model.attempts import Dispatch
 from rota.sched.model.backfill import GIVE_WAY
-from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
+from rota.sched.model.planning import Beside, Due, TickPlan, own_calendar, replaced_by, takes_turns
 from rota.sched.model.states import follows_claim, is_admitted
+from rota.sched.store.common.calendars import read_calendars
 from rota.sched.store.common.needs.graph import cancel_children
 from rota.sched.store.lane_store import Advanced, Lane, Walk
 from rota.sched.store.postgres.ends import ticks_to_history
 from rota.sched.store.postgres.fragments import (
     ALONE,
     ASLEEP,
+    COPIED,
     JOB_TO_RUN,
     KEEP_ENDED,
     LIVE_MEMBER,
     REMEMBER,
     SAME_JOB,
     array,
+    columns,
     gates,
     kinds,
     only_alone,
@@ -38,6 +41,7 @@ from rota.sched.store.postgres.fragments import (
     state_that,
     text_array,
     tick,
+    with_nominal,
 )
 from rota.sched.store.postgres.jobs import pauses
 from rota.sched.store.postgres.jobs.changes import CANCEL_RUNS
@@ -109,10 +113,11 @@ _SKIPPED = f"""unnest(%(skip_ids)s::uuid[], %(skip_at)s::timestamptz[], %(skip_r
 # history.
 ADVANCE = f"""
 with ticks as materialized (
-  select j.*, x.at, x.catchup, x.missed as n_missed, x.waits, x.n,
+  select j.*, x.at, x.catchup, x.missed as n_missed, x.waits, x.nominal, x.n,
     case when x.at = j.scheduled_for and not x.several then j.next_run_at else x.at end as due_at
   from unnest(%(fire_ids)s::uuid[], %(fire_at)s::timestamptz[], %(fire_catchup)s::boolean[], %(fire_missed)s::int[],
-    %(fire_waits)s::boolean[], %(fire_several)s::boolean[]) with ordinality x(id, at, catchup, missed, waits, several, n)
+    %(fire_waits)s::boolean[], %(fire_several)s::boolean[], %(fire_nominal)s::text[])
+    with ordinality x(id, at, catchup, missed, waits, several, nominal, n)
   join rota.job j on {SAME_JOB}
 ),
 {kinds("ticks")},
@@ -120,7 +125,8 @@ fired as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, {JOB_TO_RUN},
     due_at, claimed_at, expires_at, catchup, missed, waits_for, limits)
   select id, at, part, case when free then 'waiting' else 'held' end, case when free then nextval('rota.number') end,
-    %(member)s::bigint, {JOB_TO_RUN}, due_at, now(), {expires("due_at")}, catchup, n_missed,
+    %(member)s::bigint, {columns(COPIED, policy=with_nominal("policy", "nominal"))},
+    due_at, now(), {expires("due_at")}, catchup, n_missed,
     case when not free then 'limit' end, limits
   from (
     select y.*, {only_alone("limits")} and not waits as free from (
@@ -166,7 +172,7 @@ where r.job_id = %(id)s and r.scheduled_for = x.tick and r.{state_that(follows_c
 def advance_schedules(  # noqa: PLR0913 - as `LaneStore` declares it
     store: Base, member: int, parts: Sequence[int], walk: Walk, limit: int, *, any_free: bool
 ) -> Steps[Advanced]:
-    plan, due = yield from _due(member, parts, walk, limit, any_free=any_free)
+    plan, due = yield from _due(store, member, parts, walk, limit, any_free=any_free)
     cancelled, fired = 0, []
     if due is not None:
         cancelled = yield from _cancel_replaced(store, plan)
@@ -180,8 +186,8 @@ def advance_schedules(  # noqa: PLR0913 - as `LaneStore` declares it
     return Advanced(plan.now, result, due, any_held=len(fired) < len(plan.fired))
 
 
-def _due(
-    member: int, parts: Sequence[int], walk: Walk, limit: int, *, any_free: bool
+def _due(  # noqa: PLR0913 - those of `advance_schedules`
+    store: Base, member: int, parts: Sequence[int], walk: Walk, limit: int, *, any_free: bool
 ) -> Steps[tuple[TickPlan, list[tuple[Lane, datetime]] | None]]:
     """Locks due schedules and plans their ticks. Also returns `Advanced.due`."""
     params = {
@@ -197,6 +203,9 @@ def _due(
     if any_free:
         rows += yield Query(FREE, params)
     jobs, plan = [Due(*job) for _queue, _due_at, _waits, *job in rows], TickPlan(now)
+    if names := {name for job in jobs if (name := own_calendar(job.schedule))}:
+        calendars = yield from read_calendars(store, names)
+        jobs = [job._replace(calendar=calendars.get(own_calendar(job.schedule) or "")) for job in jobs]
     live: dict[str, tuple[int, Beside | None]] = {}
     if taking_turns := [job.job_id for job in jobs if takes_turns(job.schedule)]:
         for job_id, own, backfilled, since, has_turn in (yield Query(ALIVE_JOBS, {"ids": text_array(taking_turns)})):
@@ -228,7 +237,7 @@ def _arrays(plan: TickPlan) -> dict[str, str]:
     # With jitter, no two due times are equal, and a number is formatted much faster than a time.
     moved = [(job_id, at, (due - at) // timedelta.resolution, *rest) for job_id, at, due, *rest in plan.moved]
     for names, rows in (
-        ("fire_ids fire_at fire_catchup fire_missed fire_waits fire_several", plan.fired),
+        ("fire_ids fire_at fire_catchup fire_missed fire_waits fire_several fire_nominal", plan.fired),
         ("skip_ids skip_at skip_reasons", plan.skipped),
         ("move_ids move_next move_delays move_runs move_missed move_zone_data", moved),
         ("broken_ids broken_reasons", plan.broken),

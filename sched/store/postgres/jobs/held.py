@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from rota.sched.base.ids import RunKey
 from rota.sched.model.limits import JOB
 from rota.sched.model.limits.held import HeldRun
-from rota.sched.store.postgres.fragments import IDLE, JOB_TO_RUN, PENDING, SAME_RUN, array, tick
+from rota.sched.store.postgres.fragments import IDLE, JOB_TO_RUN, PENDING, SAME_RUN, array, tick, with_nominal
 from rota.sched.store.postgres.jobs import pauses
 from rota.sched.store.transaction import Query, Steps
 lazy from rota.sched.model.attempts import Dispatch
@@ -37,8 +37,9 @@ from unnest(%(tick)s::timestamptz[], %(limits)s::text[], %(again)s::boolean[]) x
 where r.job_id = %(id)s and r.scheduled_for = x.tick
 """
 
-INHERIT = """
-update rota.run r set queue = j.queue, args = j.args, policy = j.policy, json_order = j.json_order,
+INHERIT = f"""
+update rota.run r set queue = j.queue, args = j.args, json_order = j.json_order,
+  policy = {with_nominal("j.policy", "r.policy -> 'nominal_date'")},
   expires_at = r.due_at + make_interval(secs => (j.policy ->> 'expires')::float8)
 from rota.job j where j.id = %(id)s and r.job_id = %(id)s and r.scheduled_for = any(%(ticks)s::timestamptz[])
 """
