@@ -141,7 +141,9 @@ def _store(client: Client, calendar: Calendar) -> None:
         f"base {calendar.base}" if calendar.base else "no base",
         f"{len(calendar.closed):,} closed and {len(calendar.open):,} open dates or ranges",
     ]
-    said = f"stored calendar {calendar.name}: {', '.join(parts)}; moved the next tick of {count_text(moved, 'schedule')}"
+    said = (
+        f"stored calendar {calendar.name}: {', '.join(parts)}; moved the next tick of {count_text(moved, 'schedule')}"
+    )
     output.report({**_row(calendar), "moved": moved}, said)
 
 

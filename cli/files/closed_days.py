@@ -32,7 +32,9 @@ def read_days(file: str, encoding: str | None, today: date) -> tuple[tuple[Span,
     said = [f"{name}: {note.format(count_text(number, 'event'))}" for note, number in notes.items()]
     if not found:
         raise UsageError(
-            "; ".join([f"{name} has no days: give a date on each line, or an iCalendar file with all-day events", *said])
+            "; ".join(
+                [f"{name} has no days: give a date on each line, or an iCalendar file with all-day events", *said]
+            )
         )
     return found, said
 

@@ -48,7 +48,10 @@ def read(tmp_path):
         ([f"{DAY}|RRULE:FREQ=YEARLY;COUNT=3|EXDATE;VALUE=DATE:20311224"], "2030-12-24 2032-12-24"),
         ([f"{DAY}|RDATE;VALUE=DATE:20301227,20301230"], "2030-12-24 2030-12-27 2030-12-30"),
         (
-            [f"{DAY}|RRULE:FREQ=YEARLY;UNTIL=20311224", "RECURRENCE-ID;VALUE=DATE:20311224|DTSTART;VALUE=DATE:20311223"],
+            [
+                f"{DAY}|RRULE:FREQ=YEARLY;UNTIL=20311224",
+                "RECURRENCE-ID;VALUE=DATE:20311224|DTSTART;VALUE=DATE:20311223",
+            ],
             "2030-12-24 2031-12-23",
         ),
     ],
@@ -68,7 +71,9 @@ def test_what_a_file_loses_is_said(read):
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_a_list_of_dates(read, encoding):
-    text = 'Date;Name\r\n# 2030\r\n2030-12-24;"Réveillon"\r\n\r\n2030-08-01 / 2030-08-14 Summer break\r\n2030-12-31,\r\n'
+    text = (
+        'Date;Name\r\n# 2030\r\n2030-12-24;"Réveillon"\r\n\r\n2030-08-01 / 2030-08-14 Summer break\r\n2030-12-31,\r\n'
+    )
     days = {"2030-08-01/2030-08-14": "Summer break", "2030-12-24": "Réveillon", "2030-12-31": ""}
     assert read(text.encode(encoding)) == (days, "")
 

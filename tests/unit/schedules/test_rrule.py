@@ -6,10 +6,11 @@ from itertools import islice
 
 import pytest
 from dateutil.rrule import rrulestr
-
+from rota import rrule
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.rrule import Given, check, read, recurrence
 from rota.sched.timing.rrule_text import DAYS, FREQUENCIES
+from rota.sched.timing.zones import instant_of
 
 SECOND = timedelta(seconds=1)
 TEN_YEARS = timedelta(3_653)
@@ -71,6 +72,23 @@ def test_random_rules_agree_with_dateutil(freq):
         if freq in ("WEEKLY", "DAILY") and (old := recurrence(rule, origin, "UTC").following(origin + TEN_YEARS)):
             assert old == rrulestr(text, dtstart=origin).after(origin + TEN_YEARS), (text, origin)
     assert silent < 10
+
+
+@pytest.mark.parametrize("tz", ["Europe/Paris", "America/Santiago", "Australia/Lord_Howe", "Asia/Kathmandu"])
+def test_ten_years_of_ticks_agree_with_dateutil(tz):
+    rng = random.Random(tz)
+    for freq in FREQUENCIES[:4] * 2:
+        text = random_rule(rng, freq)
+        text = text.partition(";BYSETPOS")[0] if freq == "WEEKLY" else text
+        origin = ORIGIN.replace(hour=rng.choice([0, 2, 9]), minute=15)
+        if not times(read(text, None, None).rule, origin):
+            continue
+        local = rrulestr(text, dtstart=origin).between(origin, origin + TEN_YEARS, inc=True)
+        expected = sorted({instant_of(time, tz) for time in local})
+        schedule = rrule(text, tz=tz, start=instant_of(origin, tz))
+        for index in {0, *(rng.choices(range(len(expected)), k=2) if expected else ())}:
+            if some := expected[index : index + 400]:
+                assert schedule.next_ticks(len(some), after=some[0] - SECOND) == some, text
 
 
 @pytest.mark.parametrize(
