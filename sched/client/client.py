@@ -13,6 +13,7 @@ from typing import Any, Self
 from rota.sched.client import plans
 from rota.sched.client.alarm import Nap
 from rota.sched.client.base import Awaited, Blocking
+from rota.sched.client.calendar_methods import CalendarMethods
 from rota.sched.client.limit_methods import LimitMethods
 from rota.sched.client.read_methods import ReadMethods
 from rota.sched.client.write_methods import WriteMethods
@@ -47,7 +48,7 @@ def _with_coroutines[T](cls: type[T]) -> type[T]:
     return cls
 
 
-class Requests(ReadMethods, WriteMethods, LimitMethods):
+class Requests(ReadMethods, WriteMethods, LimitMethods, CalendarMethods):
     """The requests of both clients.
 
     Every request raises Unreachable if the store does not answer, and NotMigrated if its schema does not fit this version of

@@ -242,9 +242,10 @@ class WriteMethods(Base):
             by: the name for the job's record of changes. Default: the name of this client.
             reason: the reason for the record.
             connection: changes the job in a transaction of yours, as for `submit`. The change takes effect when you commit.
-            parts: new values for single fields: the parameters of `cron` and `every`, and `retry`, `timeout`, `expires`,
-                `expect` and `queue`. None restores the default, if the field has one: `queue`, `cron` and `every` do not. A
-                `retry` given as a dict changes only the numbers in it.
+            parts: new values for single fields: `cron`, `every` or `rrule`, their parameters, and `retry`, `timeout`,
+                `expires`, `expect` and `queue`. None restores the default, if the field has one: `queue`, `cron`, `every` and
+                `rrule` do not. `roll` and `business_day` replace each other, and `calendar=None` removes both. A `retry` given as
+                a dict changes only the numbers in it.
 
         Raises:
             UsageError: the change is invalid.

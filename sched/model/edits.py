@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from datetime import datetime, timedelta
 from itertools import islice
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from rota.sched.base.arguments import check_count, check_flags, check_text
 from rota.sched.base.durations import rfc3339
@@ -23,12 +23,13 @@ from rota.sched.model.hosted_tasks import ENVELOPES, changed_names, find_task
 from rota.sched.model.policy import OWN, Policy, given
 from rota.sched.timing.advice import warn_of_exclusions
 from rota.sched.timing.policies import warn_about
-from rota.sched.timing.schedule import Once, Schedule, When, in_local_time
+from rota.sched.timing.schedule import KINDS, Once, Schedule, When, in_local_time, when_from_json
 from rota.sched.timing.ticks import ticks_from
+from rota.sched.timing.zones import zone
 lazy from rota.sched.model.access import Sender
 
 _POLICY = frozenset(OWN)
-_SCHEDULE = frozenset(f.name for f in fields(Schedule)) - {"local"}
+_SCHEDULE = frozenset(f.name for f in fields(Schedule)) - {"local", "anchor", "days"}
 
 
 # Results.
@@ -314,8 +315,10 @@ def _check_parts(parts: Mapping[str, Any], when: When | None) -> None:
             raise UsageError(
                 f"{twice[0]} cannot be combined with when, which replaces the whole schedule: put {twice[0]} into it"
             )
-    if {"cron", "every"} <= given(parts).keys():
-        raise UsageError("cron and every: a schedule has either a cron expression or an interval, give one of them")
+    if len(kinds := [kind for kind in KINDS if kind in given(parts)]) > 1:
+        raise UsageError(
+            f"{' and '.join(kinds)}: a schedule has either a cron expression, an interval or a rule, give one of them"
+        )
     if "queue" in parts:
         check_name(parts["queue"], "queue")
 
@@ -359,14 +362,17 @@ class Definition:
         return {**when, **self.policy.to_json(), "args": loads(self.args), "queue": self.queue}
 
 
-def revised(job_id: str, old: Definition, update: Update, now: datetime) -> Definition:
-    """Returns the definition of a job after an update at `now`. Raises UsageError if the update is impossible."""
+def revised(job_id: str, old: Definition, update: Update, now: datetime, cursor: datetime) -> Definition:
+    """Returns the definition of a job after an update at `now`. Raises UsageError if the update is impossible.
+
+    cursor: the job's next tick.
+    """
     args = old.args if update.args is None else requests.args_text(update.args)
     new = replace(
         old,
         args=with_args(args, update.arg) if update.arg else args,
         queue=update.parts.get("queue", old.queue),
-        when=_revised_when(job_id, old.when, update, now),
+        when=_anchored(old.when, _revised_when(job_id, old.when, update, now), now, cursor),
         policy=_revised_policy(old.policy, update.parts),
     )
     requests.check_expect(new.policy, new.when)
@@ -401,20 +407,50 @@ def _revised_when(job: str, old: When | None, update: Update, now: datetime) -> 
     return when
 
 
+def with_anchor(old: When | None, new: When) -> When:
+    """Gives a schedule the anchor of the one that it replaces, if it is of the same kind. A `start` takes an anchor's place."""
+    if not (isinstance(old, Schedule) and isinstance(new, Schedule)) or old.anchor is None or new.anchor is not None:
+        return new
+    same_kind = all((getattr(old, kind) is None) == (getattr(new, kind) is None) for kind in KINDS)
+    return replace(new, anchor=old.anchor) if same_kind else new
+
+
+def _anchored(old: When | None, new: When, now: datetime, cursor: datetime) -> When:
+    """Returns the new times as the store keeps them. An interval that gets its first anchor keeps the phase of its cursor."""
+    if not isinstance(new := with_anchor(old, new), Schedule):
+        return new
+    if isinstance(old, Schedule) and old.every and new.every and new.by_dates:
+        step = timedelta(seconds=new.every)
+        now = cursor.astimezone(zone(new.tz)) - step * max(1, (cursor - now) // step + 2)  # in local time
+    return new.anchored(now)
+
+
+def _kept(old: When | None, parts: Mapping[str, Any]) -> dict[str, Any]:
+    """The fields of a schedule that remain next to these new ones."""
+    new, gone = given(parts), {"anchor"}
+    if new.keys() & KINDS:
+        gone |= {*KINDS}
+    if "every" in new and not Schedule(every=new["every"]).whole_days:
+        gone |= {"exclude", "tz", "dst_gap", "dst_overlap"}
+    if isinstance(rule := new.get("rrule"), str) and "DTSTART" in rule.upper():
+        gone |= {"start", "tz"} if "TZID" in rule.upper() else {"start"}
+    if new.keys() & {"roll", "business_day"} or ("calendar" in parts and "calendar" not in new):
+        gone |= {"roll", "business_day"}
+    return {} if old is None else {name: value for name, value in old.to_json().items() if name not in gone}
+
+
 def _rescheduled(old: When | None, parts: Mapping[str, Any]) -> Schedule | None:
     """Returns the schedule with some fields replaced. None if there is neither an old schedule nor a complete new one."""
-    if old is None and parts.get("cron") is None and parts.get("every") is None:
+    if old is None and not given(parts).keys() & KINDS:
         return None
-    kept = {} if old is None else old.to_json()
-    if not parts.keys() & {"cron", "every", "tz", "start"}:
+    kept = _kept(old, parts)
+    if not parts.keys() & {*KINDS, "tz", "start"}:
         return Schedule.from_json(given({**kept, **parts}))
     local = kept.pop("local", None)
-    if parts.get("every") is not None:
-        in_zone = () if Schedule(every=parts["every"]).whole_days else ("tz", "dst_gap", "dst_overlap")
-        kept = {name: value for name, value in kept.items() if name not in {"cron", "exclude", *in_zone}}
-    elif parts.get("cron") is not None:
-        kept.pop("every", None)
-    new = Schedule.from_json(given({**kept, **parts}))
+    value = given({**kept, **parts})
+    if "rrule" in value and "tz" not in parts:  # a rule without a zone takes that of a new start
+        return cast("Schedule", when_from_json(value))
+    new = Schedule.from_json(value)
     if "tz" in parts:
         return in_local_time(new)
     if local == "start" and new.whole_days:  # a new start may name another zone

@@ -8,7 +8,7 @@ invalid names.
 import hashlib
 import json
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, date, datetime
 from functools import lru_cache, partial
@@ -36,7 +36,8 @@ from rota.sched.model.submission import Submittable as Submittable  # noqa: PLC0
 from rota.sched.model.submission import check_known
 from rota.sched.timing.advice import warn_of_exclusions
 from rota.sched.timing.schedule import Misfire, Once, Schedule, When, as_given
-lazy from rota.sched.timing.policies import DstGap, DstOverlap, Overlap
+lazy from rota.sched.timing.calendars import Calendar
+lazy from rota.sched.timing.policies import DstGap, DstOverlap, Overlap, Roll
 
 SCOPE_LIMIT = 600
 REASON_LIMIT = 500
@@ -50,8 +51,12 @@ _as_given = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_na
 class Parts(TypedDict, total=False):
     """The single fields that `Client.update` changes, for type checkers. None restores the default."""
 
-    cron: str | None
+    cron: str | Sequence[str] | None
     every: Duration | None
+    rrule: str | None
+    calendar: str | Calendar | None
+    roll: Roll | None
+    business_day: int | None
     tz: str | None
     misfire: Misfire | None
     catchup_limit: int | None

@@ -29,6 +29,9 @@ OPTIONS = {
     "unset_limit": "key",
     "pause_limit": "duration key by reason",
     "resume_limit": "key",
+    "set_calendar": "base closed open weekend",
+    "calendar": "",
+    "delete_calendar": "",
     "redrive": "queue handler tenant error since until everything limit max_redrives dry_run args per_second",
     "discard": "queue handler tenant error since until everything limit max_redrives dry_run reason",
 }
@@ -85,7 +88,7 @@ class ClientDoor:
         }
         for method, options in OPTIONS.items():
             call = partial(getattr(client, method), **OTHERS.get(method, {}))
-            first = "name" if method.endswith("_limit") else "first"
+            first = "name" if method.endswith(("_limit", "calendar")) else "first"
             found[f"{method}({first})"] = getattr(client, method) if method in {"redrive", "discard"} else call
             for option in options.split():
                 found[f"{method}({option})"] = partial(_with, call, FIRST.get(method, [MISSING_JOB]), option)

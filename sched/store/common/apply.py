@@ -153,7 +153,7 @@ class _Apply:
             yield from end_locked(self.store, job_id, row, cancel)
             self._learn(job, memory.cancelled(row.paused_by, row.paused_reason))
             return step._replace(what="ended")
-        memory = memory_of(memory, job_id, before.row)
+        memory = yield from memory_of(self.store, memory, job_id, before.row)
         yield from self.store.change(job_id, cancel).steps()
         goes_on = self._add(job, memory.cancelled(row.paused_by, row.paused_reason))
         return step if goes_on else step._replace(what="ended")
@@ -198,7 +198,7 @@ class _Apply:
                 raise answer
             if memory.runs or job.name in self.before:
                 row = yield from continue_at(self.store, job, answer.id, memory.runs, self.before.get(str(job.name)))
-                self._learn(job, memory_of(memory, answer.id, row))
+                self._learn(job, (yield from memory_of(self.store, memory, answer.id, row)))
                 self.ticks[str(job.name)] = next_ticks(job.when, row.scheduled_for, row.runs_left)
             if pause := memory.pause or (yield from _pause_of_runs(self.store, memory.job)):
                 yield from self.store.change(answer.id, Pause(*pause)).steps()

@@ -10,13 +10,16 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from itertools import batched
+from operator import itemgetter
 from typing import Any
 
 from rota.sched.base.errors import Conflict, NotFound, UsageError
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.timing.calendars import Calendar, check_own_name, unknown
+from rota.sched.timing.schedule import Schedule
+lazy from rota.sched.model.declared_schedules import stored_schedule
+lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.timing.schedule import Schedule
 
 _PORTION = 250
 """The most names in one statement."""
@@ -25,7 +28,7 @@ _NAMED = 3
 
 
 @lru_cache(maxsize=1024)
-def _parsed(name: str, definition: str) -> Calendar:
+def parsed_calendar(name: str, definition: str) -> Calendar:
     return Calendar.from_json(name, json.loads(definition))
 
 
@@ -34,7 +37,7 @@ def _by_name(rows: Iterable[Any]) -> dict[str, Calendar]:
     found = {}
     for name, definition in rows:
         with suppress(UsageError, ValueError):
-            found[name] = _parsed(name, definition)
+            found[name] = parsed_calendar(name, definition)
     return found
 
 
@@ -72,19 +75,47 @@ def held(store: Store, schedule: Schedule) -> Steps[Schedule]:
 def _using(store: Store, schedule: Schedule, rows: Sequence[Any]) -> Steps[Schedule]:
     if not rows:
         raise unknown(str(schedule.own_calendar), (yield from stored_names(store)))
-    return schedule.using(_parsed(*rows[0]))
+    return schedule.using(parsed_calendar(*rows[0]))
+
+
+def with_calendars(store: Store, jobs: Sequence[NewJob]) -> Steps[Sequence[NewJob]]:
+    """Binds the schedules of new jobs, as `held` does. It reads each calendar once."""
+    named = [
+        (job.when.own_calendar, job.when) for job in jobs if isinstance(job.when, Schedule) and job.when.own_calendar
+    ]
+    if not named:
+        return jobs
+    rows, ready = {}, {}
+    for name, schedule in sorted(named, key=itemgetter(0)):
+        if name not in rows:
+            rows[name] = yield from store.hold_calendars([name])
+        if schedule not in ready:
+            ready[schedule] = yield from _using(store, schedule, rows[name])
+    return [job._replace(when=ready.get(job.when, job.when)) for job in jobs]
+
+
+def stored_bound(store: Store, value: Any) -> Steps[Schedule | None]:
+    """Parses and binds the schedule in the row of a locked job. None if it is invalid, or if its calendar is missing.
+
+    It holds the calendar, because in MariaDB and MySQL only a locking read sees past the snapshot of a caller's transaction.
+    """
+    schedule = stored_schedule(value)
+    if schedule is None or (name := schedule.own_calendar) is None:
+        return schedule
+    calendar = _by_name((yield from store.hold_calendars([name]))).get(name)
+    return calendar and schedule.using(calendar)
 
 
 @transaction(reads=True)
 def all_calendars(store: Store) -> Steps[list[Calendar]]:
     rows = yield store.query(f"select name, definition from {store.prefix}calendar")
-    return [_parsed(name, definition) for name, definition in sorted(map(tuple, rows))]
+    return [parsed_calendar(name, definition) for name, definition in sorted(map(tuple, rows))]
 
 
 @transaction(reads=True)
 def one_calendar(store: Store, name: str) -> Steps[Calendar]:
     if rows := (yield from _rows(store, [name])):
-        return _parsed(*rows[0])
+        return parsed_calendar(*rows[0])
     raise NotFound(str(unknown(name, (yield from stored_names(store)))))
 
 

@@ -8,8 +8,9 @@ from typing import Any
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import new_job_id
-from rota.sched.model.declared_schedules import Memory, memories, stored_schedule
+from rota.sched.model.declared_schedules import Memory, memories
 from rota.sched.model.edits import Cancel, Update
+from rota.sched.store.common.calendars import stored_bound
 from rota.sched.store.common.changes import end_future
 from rota.sched.store.common.changes.locked_job import CHANGES, LockedJob
 from rota.sched.store.views import Filter
@@ -42,7 +43,7 @@ def retimed(store: Store, job_id: str, row: StoredJob, job: NewJob, by: str) -> 
     yield from LockedJob.of(store, job_id, row).carry_out(Update(by, when=job.when, from_code=True))
     changed = yield from store.lock_job(job_id, None)
     assert changed is not None
-    return LockedJob.of(store, job_id, changed)
+    return (yield from LockedJob.of(store, job_id, changed).bound())
 
 
 def continue_at(store: Store, job: NewJob, job_id: str, runs: int, before: LockedJob | None) -> Steps[StoredJob]:
@@ -52,6 +53,9 @@ def continue_at(store: Store, job: NewJob, job_id: str, runs: int, before: Locke
     row = row._replace(runs=runs, runs_left=schedule.max_runs and schedule.max_runs - runs)
     if before is not None:  # schedulers read forward in time, and would miss a due time in the past
         place = before.place
+        assert isinstance(before.old.when, Schedule)
+        schedule = before.old.when  # the same times, with their calendar and their anchor
+        row = row._replace(schedule=schedule.to_json())
         row = row._replace(
             scheduled_for=place.cursor, next_run_at=max(place.due, row.now), zone_data=before.row.zone_data
         )
@@ -65,8 +69,8 @@ def continue_at(store: Store, job: NewJob, job_id: str, runs: int, before: Locke
     return row
 
 
-def memory_of(memory: Memory, job_id: str, row: StoredJob) -> Memory:
-    return memory.of_job(job_id, stored_schedule(row.schedule), row.scheduled_for, row.runs_so_far)
+def memory_of(store: Store, memory: Memory, job_id: str, row: StoredJob) -> Steps[Memory]:
+    return memory.of_job(job_id, (yield from stored_bound(store, row.schedule)), row.scheduled_for, row.runs_so_far)
 
 
 def after_end(store: Store, job: NewJob, known: dict[str, Memory], app: str) -> Steps[Memory]:

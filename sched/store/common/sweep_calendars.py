@@ -1,7 +1,32 @@
-"""Moves the stored next ticks (*cursors*) of schedules after their calendar has changed, or the package `holidays`."""
+"""Moves the stored next ticks (*cursors*) of schedules after a change of their calendar, or of the package `holidays`.
 
+A claim corrects an outdated cursor itself, but only when that is due. So the *sweep* is what lets a tick move to an earlier
+time. The client that changes a calendar sweeps at once, and each scheduler sweeps in each round of housekeeping.
+
+A sweep has no state: each cursor's mark says which calendar has computed it. So a later sweep finds whatever one has left: after
+a crash, behind a lock, or in a transaction that has not yet committed.
+
+A batch is read and computed without locks, and then written if its rows have not changed. So a sweep never waits for a lock on
+a job, and other writers of SQLite get their turn between two batches.
+"""
+
+import json
+from collections.abc import Callable, Generator, Iterable, Sequence
 from datetime import datetime
-from typing import NamedTuple
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+from rota.sched.base.durations import count_text
+from rota.sched.base.errors import UsageError
+from rota.sched.store.common.calendars import read_calendars
+from rota.sched.store.transaction import Steps, Transaction, Work, run_awaited, transaction
+from rota.sched.timing.calendars import Calendar, is_code, of_code
+from rota.sched.timing.recompute import calendar_mark, corrected
+from rota.sched.timing.schedule import Schedule
+lazy from rota.sched.store.protocol import AsyncLink, Store
+
+BATCH = 250
+"""The most schedules that one transaction moves."""
 
 
 class Cursor(NamedTuple):
@@ -14,3 +39,76 @@ class Cursor(NamedTuple):
     tick: datetime
     due: datetime
     mark: str | None
+
+
+def sweep(store: Store, names: Iterable[str]) -> Generator[Transaction[Any], Any, int]:
+    """Yields the transactions that sweep these calendars. Returns the number of schedules whose next tick has moved."""
+    moved = 0
+    for name in names:
+        after, more = None, True
+        while more and (found := (yield _outdated(store, name, after))):
+            calendar, now, cursors = found
+            moves = [(old, new) for old in cursors if (new := _corrected(old, calendar, now)) != old]
+            written = (yield _write(store, calendar, moves)) if moves else set()
+            moved += sum(old.tick != new.tick for old, new in moves if old.id in written)
+            after, more = cursors[-1].id, len(cursors) == BATCH
+    return moved
+
+
+async def sweep_all(store: Store, link: AsyncLink) -> list[str]:
+    """Sweeps all calendars that are in use, and returns lines for a scheduler's log."""
+    lines = []
+    for name in await link.run(transaction(pinned=True, reads=True)(store.used_calendars)()):
+        if moved := await run_awaited(_relay(sweep(store, [name]), link.run)):
+            lines.append(f"calendar {name}: {count_text(moved, 'schedule has', 'schedules have')} a new next tick")  # noqa: PERF401 - it awaits
+    return lines
+
+
+def _relay[T](txns: Generator[Transaction[Any], Any, T], run: Callable[[Transaction[Any]], Any]) -> Work[T]:
+    answer = None
+    while True:
+        try:
+            txn = txns.send(answer)
+        except StopIteration as done:
+            result: T = done.value
+            return result
+        answer = yield run(txn)
+
+
+def _current(store: Store, name: str) -> Steps[Calendar | None]:
+    """None for a calendar that this process does not know."""
+    try:
+        return of_code(name) if is_code(name) else (yield from read_calendars(store, [name])).get(name)
+    except UsageError:
+        return None
+
+
+@transaction(pinned=True, reads=True)
+def _outdated(store: Store, name: str, after: str | None) -> Steps[tuple[Calendar, datetime, list[Cursor]] | None]:
+    if (calendar := (yield from _current(store, name))) is None:
+        return None
+    cursors = yield from store.cursors_of(name, calendar_mark(calendar), after, BATCH)
+    return (calendar, (yield from store.clock()), cursors) if cursors else None
+
+
+@lru_cache(maxsize=1024)
+def _parsed(schedule: str, calendar: Calendar) -> Schedule:
+    return Schedule.from_json(json.loads(schedule)).using(calendar)
+
+
+def _corrected(old: Cursor, calendar: Calendar, now: datetime) -> Cursor:
+    try:
+        tick, due, mark = corrected(
+            _parsed(old.schedule, calendar), old.id, old.tick, old.due, now, old.mark, back=False
+        )
+    except Exception:  # noqa: BLE001 - a row may hold anything, and its claim pauses it
+        return old
+    return old._replace(tick=tick, due=due, mark=mark)
+
+
+@transaction(pinned=True, again=True)
+def _write(store: Store, calendar: Calendar, moves: Sequence[tuple[Cursor, Cursor]]) -> Steps[set[str]]:
+    """Writes nothing if the calendar has changed again, because that change has its own sweep."""
+    if (yield from _current(store, calendar.name)) != calendar:
+        return set()
+    return (yield from store.move_cursors(moves))

@@ -107,7 +107,7 @@ def _memories(store: Store, job: NewJob) -> Steps[dict[str, Memory]]:
 def _remember(store: Store, job: NewJob, job_id: str) -> Steps[None]:
     """Writes the memory of a schedule that can end, whose job has just got the definition of `job`."""
     if _can_end(job) and (row := (yield from store.lock_job(job_id, None))):
-        name, memory = str(job.name), memory_of(Memory(request=job.request), job_id, row)
+        name, memory = str(job.name), (yield from memory_of(store, Memory(request=job.request), job_id, row))
         known = memories((yield from store.declarations([name], job.tenant)).get(name))
         old = known.get(SUBMITTED, Memory())
         if (old.job, old.request, old.finally_runs) != (memory.job, memory.request, memory.finally_runs):
@@ -130,4 +130,4 @@ def _change(store: Store, job_id: str, row: StoredJob, job: NewJob, add: Add) ->
     row = yield from continue_at(store, job, job.id, before.place.runs, before)
     if before.row.paused_by is not None:
         yield from store.change(job.id, Pause(before.row.paused_by, before.row.paused_reason)).steps()
-    return JobRef(ref.id, duplicate=False, next_ticks=next_ticks(job.when, row.scheduled_for, row.runs_left))
+    return JobRef(ref.id, duplicate=False, next_ticks=next_ticks(before.old.when, row.scheduled_for, row.runs_left))

@@ -4,8 +4,9 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import shifted
-from rota.sched.model.planning import retimed
+from rota.sched.model.planning import own_calendar, retimed
 from rota.sched.model.run import STEP_SECONDS
+from rota.sched.store.common.calendars import read_calendars
 from rota.sched.store.sql import tables as t
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.timing.recompute import MOST_RAN
@@ -27,12 +28,13 @@ def follow_clock(store: Base) -> Steps[list[str]]:
     old = sa.and_(t.job.c.is_schedule, sa.func.coalesce(t.job.c.zone_data, "") < rules, t.job.c.schedule.like('%"tz"%'))
     ahead = t.job.c.next_run_at > now
     jobs: list[Any] = yield Query(sa.select(t.job).where(ahead if back else old).with_for_update(skip_locked=True))
+    calendars = yield from read_calendars(store, (own_calendar(job.schedule) for job in jobs))
     moved = []
     for job in jobs:
         later = (r.job_id == job.id, r.scheduled_for > now, r.state != "skipped")
         ticks = sa.select(r.scheduled_for).where(*later).order_by(r.scheduled_for).limit(MOST_RAN)
         ran = [tick for (tick,) in (yield Query(ticks))] if back else []
-        if changed := retimed(job, now, ran, back=back):
+        if changed := retimed(job, now, ran, back=back, calendar=calendars.get(job.calendar)):
             yield Query(sa.update(t.job).where(t.job.c.id == job.id).values(changed))
         if back and (tick := changed.get("scheduled_for")):  # the row of a skip has the key that the tick's run needs
             until = next((each for each in ran if each > tick), job.scheduled_for)

@@ -8,6 +8,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import count_text, shifted
 from rota.sched.model.job import HISTORY_SECONDS, KEY_RECHECK_SECONDS
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
+from rota.sched.store.common.sweep_calendars import sweep_all
 from rota.sched.store.sql import mailboxes, steps, streams
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import Delete, portions
@@ -36,6 +37,7 @@ async def keep_house(store: Base, link: AsyncLink, keep: float | None, drop: Dro
     keep = await link.run(_note_keep(store, keep))
     lines = [
         *await link.run(follow_clock(store)),
+        *await sweep_all(store, link),
         *await link.run(check_expected(store)),
         *await link.run(drop_excess()),
     ]

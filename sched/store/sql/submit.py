@@ -13,6 +13,7 @@ from rota.sched.model.access import Sender
 from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, NewJob, crossed, repetition
 from rota.sched.model.planning import first_due
 from rota.sched.model.policy import to_columns
+from rota.sched.store.common.calendars import with_calendars
 from rota.sched.store.common.on_conflict import take_over
 from rota.sched.store.common.submit import refusals
 from rota.sched.store.common.upsert import upsert
@@ -35,6 +36,7 @@ def submit(
     store: Base, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
 ) -> Steps[list[JobRef | Refused]]:
     yield from check_packet(store.dialect, (job.args for job in jobs))
+    jobs = yield from with_calendars(store, jobs)
     borrowed = not own_transaction and store.dialect in MYSQL
     if borrowed or any(job.name for job in jobs):
         yield from reserve_keys(store, jobs)
@@ -257,14 +259,15 @@ def job_row(job: NewJob, now: str) -> dict[str, Any]:
         tick = rfc3339(job.when.at) if job.when.at else shifted(now, job.when.after or 0.0)
         start = None if job.waits_for else max(tick, now)
         return row | {"is_schedule": False, "scheduled_for": tick, "next_run_at": start, "waits_for": job.waits_for}
-    first, due, mark = first_due(job.when, job.id, datetime.fromisoformat(now))
+    schedule = job.when.anchored(at := datetime.fromisoformat(now))
+    first, due, mark = first_due(schedule, job.id, at)
     return row | {
         "is_schedule": True,
         "missed": 0,
-        "schedule": t.json_text(job.when.to_json()),
+        "schedule": t.json_text(schedule.to_json()),
         "scheduled_for": rfc3339(first),
         "next_run_at": max(rfc3339(due), now),
         "runs_left": job.when.max_runs,
-        "calendar": job.when.to_json().get("calendar"),
+        "calendar": schedule.calendar,
         "zone_data": mark,
     }

@@ -5,12 +5,13 @@ the change itself turns it into a run or skips it. The job's row keeps a record 
 """
 
 import sys
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
 
 from rota.sched.base.durations import rfc3339
-from rota.sched.base.errors import Conflict, Refused
+from rota.sched.base.errors import Conflict, Refused, UsageError
 from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import loads
 from rota.sched.base.user_warnings import warn_user
@@ -42,11 +43,12 @@ from rota.sched.model.former_times import retimings
 from rota.sched.model.planning import TickPlan
 from rota.sched.model.policy import Policy
 from rota.sched.model.request import args_text
+from rota.sched.store.common.calendars import held, stored_bound
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
 from rota.sched.timing.edit import Amended, Place, Switch, amend
 from rota.sched.timing.plan import Advance
-from rota.sched.timing.recompute import zone_mark
+from rota.sched.timing.recompute import corrected, zone_mark
 from rota.sched.timing.schedule import Once, Schedule, When
 lazy from rota.sched.store.common.changes.statements import StoredJob
 lazy from rota.sched.store.protocol import Store
@@ -67,7 +69,7 @@ def note_declared(store: Store, job_id: str, row: StoredJob, *, cancelled: bool 
         return Memory()
     memory = known.get(app, Memory())
     memory = Memory() if app == SUBMITTED and memory.job != job_id else memory
-    memory = memory.of_job(job_id, stored_schedule(row.schedule), row.scheduled_for, row.runs_so_far)
+    memory = memory.of_job(job_id, (yield from stored_bound(store, row.schedule)), row.scheduled_for, row.runs_so_far)
     if cancelled:
         memory = memory.cancelled(row.paused_by, row.paused_reason)
     if memory != known.get(app):
@@ -130,9 +132,22 @@ class LockedJob:
     def of(cls, store: Store, job_id: str, row: StoredJob) -> LockedJob:
         return cls(store, job_id, row, _definition(row), _place(row))
 
+    def bound(self) -> Steps[LockedJob]:
+        """Returns the job with its calendar, and with the cursor that a sweep would give it (`sweep_calendars.py`)."""
+        if not isinstance(self.old.when, Schedule) or self.old.when.calendar is None:
+            return self
+        row, place = self.row, self.place
+        if schedule := (yield from stored_bound(self.store, row.schedule)):
+            with suppress(UsageError, ValueError, TypeError):  # an update has to be able to mend a damaged row
+                tick, due, mark = corrected(
+                    schedule, self.id, place.cursor, place.due, row.now, row.zone_data, back=False
+                )
+                row = row._replace(scheduled_for=tick, next_run_at=due, zone_data=mark)
+        return LockedJob(self.store, self.id, row, replace(self.old, when=schedule), _place(row))
+
     def carry_out(self, change: Change[Any]) -> Steps[Any]:
         if isinstance(change, Update):
-            done = yield from self._update(change)
+            done = yield from (yield from self.bound())._update(change)  # noqa: SLF001 - the same class
             yield from write_receipt(
                 self.store, self._receipt(change), done.version, done.run, done.changed, change.digest
             )
@@ -225,7 +240,9 @@ class LockedJob:
         if done is not None:
             return self._unchanged(done["version"], changed=done.get("changed", True), run=done.get("run"))
         old, version = self.old, self.row.version
-        new = edits.revised(self.id, old, change, self.row.now)
+        new = edits.revised(self.id, old, change, self.row.now, self.place.cursor)
+        if isinstance(new.when, Schedule):
+            new = replace(new, when=(yield from self._with_calendar(new.when)))
         if new.when != old.when or change.run_now:
             self._refuse_if_waiting()
         yield from self._check_update(new, change)
@@ -255,6 +272,13 @@ class LockedJob:
             dropped=dropped,
             next_ticks=edits.next_ticks(new.when, settled.next, plan.left),
         )
+
+    def _with_calendar(self, new: Schedule) -> Steps[Schedule]:
+        """Binds the new schedule. If it keeps its calendar, it gets the very definition that the old one has."""
+        old = self.old.when
+        if isinstance(old, Schedule) and old.days is not None and old.own_calendar == new.calendar is not None:
+            return new.using(old.days)
+        return (yield from held(self.store, new))
 
     def _store(self, change: Update, new: Definition, version: int, plan: Amended) -> Steps[str | None]:
         """Carries out the plan of an update. Returns the extra run, if it adds one."""

@@ -40,6 +40,7 @@ from rota.sched.store.transaction import Query, Rows, Steps, Transaction, apart,
 from rota.sched.timing.schedule import Once, Schedule
 lazy from rota.sched.base.errors import Refused
 lazy from rota.sched.model.planning import first_due
+lazy from rota.sched.store.common.calendars import with_calendars
 lazy from rota.sched.store.common.on_conflict import take_over
 lazy from rota.sched.store.common.upsert import upsert
 lazy from rota.sched.store.postgres.jobs.base import Base
@@ -261,7 +262,8 @@ def submit(
     them of the due time from which to read again.
     """
     # A single job, and jobs that nothing can conflict with, need only one statement, so they need no transaction block.
-    alone = len(jobs) == 1 and jobs[0].on_conflict == "refuse"
+    # A stored calendar needs one, to stay locked until its schedule is stored.
+    alone = len(jobs) == 1 and jobs[0].on_conflict == "refuse" and not getattr(jobs[0].when, "own_calendar", None)
     single = own_transaction and not repeated and (alone or all(job.plain for job in jobs))
     steps = partial(_submit, store, jobs, repeated=repeated, always_wake=not own_transaction)
     return Transaction("submit", steps, pinned=True, single=single)
@@ -282,6 +284,7 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, always_wake:
     answers |= {jobs[n].id: why for n, why in (yield from refusals(store, jobs)).items()}
     now = None
     if any(isinstance(job.when, Schedule) for job in jobs):
+        jobs = yield from with_calendars(store, jobs)
         # Read the time as text: a borrowed connection may have a DateStyle that the driver cannot parse.
         ((text,),) = yield Query(f"select {tick('clock_timestamp()')}")
         now = datetime.fromisoformat(text)
@@ -430,5 +433,6 @@ def _timing(job: NewJob, now: datetime | None) -> tuple[Any, ...]:
     when = job.when
     if isinstance(when, Once):
         return False, when.at, when.after or 0, None, None, None, job.waits_for
+    when = when if now is None else when.anchored(now)
     first, due, mark = (None, None, None) if now is None else first_due(when, job.id, now)
     return True, first, 0, Jsonb(when.to_json()), due, mark, None

@@ -13,6 +13,7 @@ from uuid import UUID
 
 from rota.sched.base.durations import count_text, rough_text
 from rota.sched.model.planning import not_computed
+from rota.sched.store.common.calendars import parsed_calendar
 from rota.sched.store.postgres.fragments import ASLEEP, SAME_RUN
 from rota.sched.store.postgres.jobs import pauses
 from rota.sched.store.postgres.jobs.changes import WAKE
@@ -28,6 +29,7 @@ OLD_RULES = "j.schedule ? 'tz' and coalesce(j.zone_data, '') < %(release)s"
 """Selects jobs whose next tick was computed with older zone rules than this process has. The index job_zone_data serves it."""
 
 _COLUMNS = "j.id::text, j.name, j.schedule, j.scheduled_for, j.next_run_at, j.zone_data, clock_timestamp()"
+_COLUMNS += ", (select c.definition from rota.calendar c where c.name = j.schedule ->> 'calendar')"
 
 OUTDATED = f"""
 select {_COLUMNS} from rota.job j where {OLD_RULES}
@@ -94,7 +96,7 @@ from y x where {SAME_RUN}
 
 
 class _Row(NamedTuple):
-    """A job whose next tick may be wrong, and the store's time."""
+    """A job whose next tick may be wrong, the store's time, and the definition of its stored calendar."""
 
     id: str
     name: str | None
@@ -103,6 +105,7 @@ class _Row(NamedTuple):
     due: datetime
     zone_data: str | None
     now: datetime
+    calendar: str | None
 
 
 async def apply_zone_rules(link: AsyncLink) -> list[str]:
@@ -182,5 +185,14 @@ def _tick(row: _Row, ran: dict[str, list[datetime]] | None) -> tuple[datetime, d
     if row.schedule is None:
         return row.tick, row.now, None
     schedule = Schedule.from_json(row.schedule)
+    if row.calendar is not None:
+        schedule = schedule.using(parsed_calendar(str(schedule.calendar), row.calendar))
     ticks = [each.astimezone(UTC) for each in (ran or {}).get(row.id, ())]
-    return corrected(schedule, row.id, row.tick, row.due, row.now, row.zone_data, ticks, back=ran is not None)
+    tick, due, mark = corrected(
+        schedule, row.id, row.tick, row.due, row.now, row.zone_data, ticks, back=ran is not None
+    )
+    if (
+        ran is None and mark and mark < zone_source().iana
+    ):  # it has no tick left, and OUTDATED must not find it for ever
+        mark = " ".join((zone_source().iana, *mark.split()[1:]))
+    return tick, due, mark

@@ -6,6 +6,7 @@ from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.job import HISTORY_SECONDS
 from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.common.overdue import find_overdue
+from rota.sched.store.common.sweep_calendars import sweep_all
 from rota.sched.store.postgres.jobs import mailboxes, rates, steps, streams
 from rota.sched.store.postgres.upkeep.clock_changes import OLD_RULES, apply_zone_rules, follow_clock
 from rota.sched.store.postgres.upkeep.drop_old_history import drop_history
@@ -111,7 +112,7 @@ from rota.duty where name = 'retention' or name = 'recovery' and ran_at > clock_
 async def keep_house(store: Base, link: AsyncLink, keep: float | None, drop: DropQueues) -> list[str]:
     """Does one round of housekeeping, and returns lines for the log.
 
-    Every scheduler corrects stored times, because only a host with the newest zone rules can apply them. The rest is
+    Every scheduler corrects stored times, because only a host with the newest zone rules and holidays can apply them. The rest is
     skipped if another scheduler has just done it. If a scheduler dies halfway, the next round of any scheduler does the
     rest.
     """
@@ -119,6 +120,7 @@ async def keep_house(store: Base, link: AsyncLink, keep: float | None, drop: Dro
     lines = await apply_zone_rules(link) if old_rules else []
     if since < -STEP_SECONDS:
         lines += await follow_clock(link, -since)
+    lines += await sweep_all(store, link)
     if last_keep is None or (keep is not None and (unset or keep < last_keep)):
         recent = 0
     else:
