@@ -1,0 +1,220 @@
+"""Calendars in the stores: storing and deleting them, the sweep after a change, and edits of their schedules."""
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from datetime import UTC, datetime, timedelta
+
+import pytest
+import sqlalchemy as sa
+from rota import Call, Client, Conflict, NotFound, UsageError, cron, every
+from rota.sched.store.common import sweep_calendars
+from rota.sched.store.common.calendars import write_calendar
+from rota.sched.store.transaction import transaction
+from rota.sched.timing import calendars
+from rota.sched.timing.calendars import Calendar
+
+from tests.store.stores import POSTGRES, on, on_every_store, on_servers
+from tests.waiting import BOUND, until
+
+PAY = Call("pay", {}, "mail")
+START = "2060-03-01T00:00:00Z"
+LAST, BEFORE = "2060-03-31", "2060-03-30"  # a Wednesday and a Tuesday
+
+
+def payday(**more):
+    return cron("0 17 L * *", **{"calendar": "factory", "roll": "previous", "start": START} | more)
+
+
+@pytest.fixture
+def client(place):
+    with closing(Client(place.store, "ann")) as client:
+        client.set_calendar("factory")
+        yield client
+
+
+def day(place, job):
+    """The date of the stored cursor."""
+    return place.house.future(job.id)["scheduled_for"][:10]
+
+
+def stored(place, job):
+    return place.house.future(job.id)["schedule"]
+
+
+def close_without_sweep(place, *days):
+    """Changes the calendar as a client does that dies after the commit."""
+    place.house.run(transaction()(write_calendar)(place.store, Calendar("factory", closed=days)))
+
+
+def sql(place, text):
+    return place.sql(text.replace("rota_", place.store.prefix))
+
+
+@on_every_store
+def test_a_client_stores_lists_and_deletes_calendars(client):
+    client.set_calendar("bank", base="US", closed={LAST: "Fête 100%"}, weekend=["sun"])
+    assert [each.name for each in client.calendars()] == ["bank", "factory"]
+    assert client.calendar("bank") == Calendar("bank", base="US", closed={LAST: "Fête 100%"}, weekend=["sun"])
+    assert client.calendar("US").base == "US"
+    with pytest.raises(UsageError, match="names in capitals are codes"):
+        client.set_calendar("US", base="US")
+    with pytest.raises(UsageError, match=r"no calendar 'factry'.*factory"):
+        client.submit(PAY, payday(calendar="factry"))
+    job = client.for_tenant("acme").submit(PAY, payday(), name="payroll")
+    client.pause(job)
+    with pytest.raises(Conflict, match="in use by payroll"):
+        client.delete_calendar("factory")
+    client.update(job, calendar="bank")
+    client.delete_calendar("factory")
+    for request in (client.calendar, client.delete_calendar):
+        with pytest.raises(NotFound):
+            request("factory")
+    with pytest.raises(UsageError, match="no calendar 'factory'"):
+        client.update(job, calendar="factory")
+    client.cancel(job)
+    client.delete_calendar("bank")
+    assert client.calendars() == []
+
+
+@on_every_store
+def test_a_change_moves_exactly_the_ticks_on_its_days(place, client, monkeypatch):
+    monkeypatch.setattr(sweep_calendars, "BATCH", 2)
+    client.set_calendar("other")
+    whens = [payday(), payday(jitter="1h", tz="Europe/Berlin"), payday(roll="next"), payday(roll="skip")]
+    whens += [payday(calendar="other"), cron("0 17 15 * *", calendar="factory", roll="next", start=START)]
+    jobs = [client.submit(PAY, when) for when in whens]
+    client.pause(jobs[0])
+    before = [place.house.future(job.id) for job in jobs]
+    assert client.set_calendar("factory", closed=[LAST]) == 4
+    assert [day(place, job) for job in jobs] == [BEFORE, BEFORE, "2060-04-01", "2060-04-30", LAST, "2060-03-15"]
+    assert place.house.future(jobs[1].id)["next_run_at"].startswith(BEFORE)
+    assert client.set_calendar("factory", closed=[LAST]) == 0
+    assert client.set_calendar("factory") == 4
+    assert [place.house.future(job.id) for job in jobs] == before
+
+
+@on_every_store
+def test_a_scheduler_finishes_the_sweep_and_an_edit_does_not_wait_for_it(place, client):
+    waits, edited = client.submit(PAY, payday()), client.submit(PAY, payday())
+    close_without_sweep(place, LAST)
+    assert client.update(edited, misfire="skip").next.startswith(BEFORE)
+    assert (day(place, waits), day(place, edited)) == (LAST, BEFORE)
+    assert "calendar factory: 1 schedule has a new next tick" in place.house.keep_house()
+    assert day(place, waits) == BEFORE
+
+
+@on_every_store
+def test_a_newer_release_of_holidays_wins(place, client, monkeypatch):
+    client.submit(PAY, payday(calendar="US"))
+    for release in ("900.0000.000", "000.0001.000"):
+        monkeypatch.setattr(calendars, "holidays_release", lambda release=release: release)
+        place.house.keep_house()
+        assert "@900.0000.000" in sql(place, "select zone_data from rota_job")[0]
+
+
+@on_every_store
+def test_newer_zone_rules_reach_each_kind_of_schedule(place, client):
+    start = "2060-03-31 17:00 Europe/Berlin"
+    jobs = [client.submit(PAY, every(each, start=start)) for each in ("1mo", "1d")]
+    jobs += [client.submit(PAY, payday(tz="Europe/Berlin", **end)) for end in ({}, {"end": LAST, "roll": "skip"})]
+    sql(place, "update rota_job set zone_data = replace(zone_data, substr(zone_data, 1, 6), '2000a ')")
+    close_without_sweep(place, LAST)  # which leaves the last schedule no tick
+    place.house.keep_house()
+    assert [day(place, job) for job in jobs] == [LAST, LAST, BEFORE, LAST]
+    assert sum(mark.startswith("2000a") for mark in sql(place, "select zone_data from rota_job")) <= 1
+    assert not any(place.house.future(job.id)["paused"] for job in jobs)
+
+
+@on_servers
+def test_a_sweep_skips_a_locked_schedule_and_the_next_one_finds_it(place, client):
+    locked, free = client.submit(PAY, payday()), client.submit(PAY, payday())
+    with place.engine.connect() as connection:
+        client.pause(locked, connection=connection)
+        assert client.set_calendar("factory", closed=[LAST]) == 1
+    assert (day(place, locked), day(place, free)) == (LAST, BEFORE)
+    place.house.keep_house()
+    assert day(place, locked) == BEFORE
+
+
+@on_servers
+def test_a_submit_from_an_old_snapshot_is_swept(place, client):
+    client.submit(PAY)  # creates the queue
+    with place.engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
+        connection.execute(sa.text("select * from charge"))
+        client.set_calendar("factory", closed=[LAST])
+        job = client.submit(PAY, payday(), connection=connection)
+        place.house.keep_house()
+        connection.commit()
+    place.house.keep_house()
+    assert day(place, job) == BEFORE
+
+
+@on(POSTGRES)
+def test_a_change_does_not_wait_for_an_open_submit(place, client):
+    with place.engine.connect() as connection:
+        job = client.submit(PAY, payday(), connection=connection)
+        assert client.set_calendar("factory", closed=[LAST]) == 0
+        connection.commit()
+    place.house.keep_house()
+    assert day(place, job) == BEFORE
+
+
+@on_servers
+def test_a_delete_waits_for_an_open_submit_and_is_then_refused(place, client):
+    processes = (
+        "pg_stat_activity where query" if place.store.prefix == "rota." else "information_schema.processlist where info"
+    )
+    with ThreadPoolExecutor(1) as thread, place.engine.connect() as connection:
+        client.submit(PAY, payday(), connection=connection)
+        deleting = thread.submit(client.delete_calendar, "factory")
+        until(lambda: place.sql(f"select 1 from {processes} like 'delete from rota_calendar%'"))
+        connection.commit()
+        with pytest.raises(Conflict, match="in use"):
+            deleting.result(BOUND)
+
+
+@on_every_store
+def test_an_edit_switches_between_the_kinds_and_the_calendars(place, client):
+    job = client.submit(PAY, cron("0 9 * * *", start=START))
+    for parts, fields, first in [
+        ({"calendar": "factory", "business_day": -1}, "cron calendar business_day", LAST),
+        ({"roll": "next"}, "cron calendar roll", "2060-03-01"),
+        ({"every": "1mo", "start": "2060-03-06T09:00:00Z"}, "months calendar roll", "2060-03-08"),
+        (
+            {"rrule": "DTSTART;TZID=Asia/Tokyo:20600307T180000\nRRULE:FREQ=YEARLY"},
+            "rrule tz calendar roll",
+            "2060-03-08",
+        ),
+        ({"calendar": None}, "rrule tz", "2060-03-07"),
+        ({"cron": ["0 18 9 * *", "0 18 20 * *"]}, "cron tz", "2060-03-09"),
+    ]:
+        client.update(job, **parts)
+        assert (stored(place, job).keys(), day(place, job)) == ({"start", *fields.split()}, first)
+    with pytest.raises(UsageError, match="cron and rrule: "):
+        client.update(job, cron="0 9 * * *", rrule="FREQ=DAILY")
+    client.delete_calendar("factory")
+
+
+@on_every_store
+def test_an_anchor_lasts_through_edits_and_upserts(place, client):
+    def upsert(call):
+        when = every("1mo", calendar="factory", roll="next", max_runs=5, end=START)
+        return client.submit(call, when, name="rent", on_conflict="replace")
+
+    job = upsert(PAY)
+    anchor = stored(place, job)["anchor"]
+    assert upsert(PAY).duplicate
+    client.update(job, roll="previous")
+    job = upsert(Call("bill", {}, "mail"))
+    assert stored(place, job)["anchor"] == anchor
+    client.update(job, start="2050-01-31T09:00:00Z")
+    assert "anchor" not in stored(place, job)
+
+
+@on("sqlite")
+def test_an_interval_keeps_its_phase_when_it_gets_a_calendar(place, client):
+    client.set_calendar("always", weekend=[])
+    soon = (datetime.now(UTC) + timedelta(days=2, hours=5)).replace(microsecond=0)
+    job = client.submit(PAY, every("7d", start=soon))
+    edited = client.update(job, start=None, calendar="always", roll="next")
+    assert [*map(datetime.fromisoformat, edited.next_ticks)] == [soon + timedelta(weeks=n) for n in range(3)]
