@@ -105,17 +105,17 @@ def test_a_calendar_from_its_start_to_its_delete(place):
         assert done.exit_code == code, done.output
         return done.output
 
-    rota("set office --base FR --weekend sun --file - --open 2090-07-14", stdin=ical(f"{DAY}|SUMMARY:Eve"))
+    rota("set office --base FR --weekend sun --file - --open 2051-07-14", stdin=ical(f"{DAY}|SUMMARY:Eve"))
     with Client.open(place.url) as client:
-        when = cron("0 9 2 1 *", calendar="office", roll="next", start="2090-01-01")
+        when = cron("0 9 2 1 *", calendar="office", roll="next", start="2051-01-01")
         client.submit(Call("send", {}, "mail"), when, name="report")
-        assert "moved the next tick of 1 schedule" in rota("add office --closed '2090-01-02=Bridge day'")
-        assert client.next_ticks("report", 1)[0].date() == date(2090, 1, 3)
-        closed = {"2030-12-24": "Eve", "2090-01-02": "Bridge day"}
-        stored = {"name": "office", "base": "FR", "weekend": ["sun"], "closed": closed, "open": {"2090-07-14": ""}}
+        assert "moved the next tick of 1 schedule" in rota("add office --closed '2051-01-02=Bridge day'")
+        assert client.next_ticks("report", 1)[0].date() == date(2051, 1, 3)
+        closed = {"2030-12-24": "Eve", "2051-01-02": "Bridge day"}
+        stored = {"name": "office", "base": "FR", "weekend": ["sun"], "closed": closed, "open": {"2051-07-14": ""}}
         assert json.loads(rota("list --json")) == stored
-        assert all(word in rota("show office --year 2090") for word in ("Bridge day", "Christmas Day", "(open)"))
-        assert "did you mean 'office'" in rota("add ofice --closed 2090-01-03", 1)
+        assert all(word in rota("show office --year 2051") for word in ("Bridge day", "Christmas Day", "(open)"))
+        assert "did you mean 'office'" in rota("add ofice --closed 2051-01-03", 1)
         assert "in use by report" in rota("delete office", 1)
         client.cancel("report")
     rota("delete office")
