@@ -54,7 +54,7 @@ def fired(options: argparse.Namespace, kind: str) -> float:
     count = options.schedules
     with open_bench(broker=options.broker) as bench, Client.open(bench.store) as client:
         bench.lift_cap(4 * count)
-        due = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=5 + count / 1000)
+        due = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=5 + count // 1000)
         local = due + EAST
         client.set_calendar("works", base="JP", open=[local.date()])
         daily = f"{local.second} {local.minute} {local.hour} * * *"
