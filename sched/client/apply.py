@@ -17,6 +17,7 @@ from rota.sched.store.common.apply import apply_calendars, apply_schedules
 from rota.sched.store.transaction import Steps, Transaction
 lazy from rota.sched.client.plans import Plan
 lazy from rota.sched.model.job import NewJob
+lazy from rota.sched.store.common.sweep_calendars import sweep
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.timing.calendars import Calendar
 
@@ -70,7 +71,10 @@ def applying(store: Store, app: AnyApp, by: str, *, prune: bool | None, dry_run:
         return list(tried)
 
     txn = Transaction("apply", steps, pinned=False, dry=dry_run)
-    return (yield from plans.surely(lambda _: txn, "apply again, which changes only what still differs"))
+    done = yield from plans.surely(lambda _: txn, "apply again, which changes only what still differs")
+    if not dry_run and (calendars := declared_calendars(app)):
+        yield from sweep(store, [each.name for each in calendars])
+    return done
 
 
 def declared_calendars(app: AnyApp) -> list[Calendar]:

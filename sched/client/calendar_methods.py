@@ -3,8 +3,10 @@
 from collections.abc import Iterable
 
 from rota.sched.base.errors import NotFound, UsageError
+from rota.sched.base.user_warnings import warn_user
 from rota.sched.client.base import Base, request
 from rota.sched.client.plans import Plan, surely
+from rota.sched.model.declared_schedules import calendar_undone_by_deploy
 from rota.sched.store.transaction import transaction
 from rota.sched.timing.calendars import Calendar, Days, check_own_name, is_code, of_code
 lazy from rota.sched.store.common.calendars import all_calendars, delete_calendar, one_calendar, write_calendar
@@ -61,6 +63,8 @@ class CalendarMethods(Base):
         """
         check_own_name(name)
         calendar = Calendar(name, base=base, closed=closed, open=open, weekend=weekend)
+        if text := calendar_undone_by_deploy(name, (yield self.store.figures())):
+            warn_user(text)
         yield from surely(lambda _: transaction()(write_calendar)(self.store, calendar), "set the calendar again")
         return (yield from sweep(self.store, [name]))
 

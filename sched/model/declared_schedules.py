@@ -5,7 +5,7 @@ upsert from restarting a schedule that has ended.
 """
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from datetime import datetime
 from typing import Any, Literal, NamedTuple
@@ -130,6 +130,14 @@ def undone_by_deploy(name: object, policy: object, *, cancel: bool) -> str | Non
         return None
     what, remedy = ("cancel", "remove it from the code, or pause it") if cancel else ("change", "change the code, too")
     return f"app {app} declares schedule {name}, so the next deploy or restart of a worker undoes this {what}: {remedy}"
+
+
+def calendar_undone_by_deploy(name: str, figures: Iterable[Mapping[str, Any]]) -> str | None:
+    """The warning for a user who changes a calendar that a live worker declares. `figures` are those of the live members."""
+    apps = [app for each in figures for app, hashes in each.get(DECLARES, {}).items() if CALENDAR + name in hashes]
+    if not apps:
+        return None
+    return f"app {min(apps)} declares calendar {name}, so the next deploy or restart of a worker undoes this change: change the code, too"
 
 
 def stored_schedule(value: Any) -> Schedule | None:

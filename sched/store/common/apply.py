@@ -8,7 +8,7 @@ An app and a name identify a declared schedule, so it keeps its count when the c
 """
 
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
@@ -28,7 +28,7 @@ from rota.sched.model.declared_schedules import (
     with_stored_ticks,
 )
 from rota.sched.model.edits import Cancel, Pause, next_ticks
-from rota.sched.store.common.calendars import bound, read_calendars, write_calendar
+from rota.sched.store.common.calendars import bound, read_calendars, stored_bound, write_calendar
 from rota.sched.store.common.calls_by_name import unchecked, with_seals
 from rota.sched.store.common.changes import LockedJob, note_declared
 from rota.sched.store.common.large_args import whole
@@ -36,7 +36,6 @@ from rota.sched.store.common.schedule_jobs import after_end, continue_at, end_lo
 from rota.sched.store.common.submit import submit_jobs
 from rota.sched.store.views import Filter, Row
 from rota.sched.timing.edit import Exhausted
-from rota.sched.timing.schedule import Schedule
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Steps
@@ -151,7 +150,8 @@ class _Apply:
         if (memory.job, memory.request) != (row["id"], job.request):
             cursor = datetime.fromisoformat(row["scheduled_for"])
             runs = runs_so_far(row["schedule"], row["runs_left"], None)
-            self._learn(job, memory.of_job(row["id"], _stored(row["schedule"], job), cursor, runs))
+            schedule = yield from stored_bound(self.store, row["schedule"])
+            self._learn(job, memory.of_job(row["id"], schedule, cursor, runs))
         return None
 
     # A schedule that has a row.
@@ -229,11 +229,6 @@ class _Apply:
         changed = {name: memories_text({**self.known[name], self.app: memory}) for name, memory in self.learned.items()}
         if changed:
             yield from self.store.write_declarations(changed)
-
-
-def _stored(value: Any, job: NewJob) -> Schedule:
-    """A stored schedule that equals the declared one, with its anchor and the calendar of `job`."""
-    return replace(Schedule.from_json(value), days=schedule_of(job).days)
 
 
 def _pause_of_runs(store: Store, job_id: str | None) -> Steps[list[Any] | None]:

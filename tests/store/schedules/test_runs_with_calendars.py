@@ -1,16 +1,21 @@
 """A payroll on the last business day: its runs, its backfills, and the calendar that its app declares."""
 
+import json
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from rota import App, Context, UsageError, cron, every, rrule
+from rota import App, Client, Context, UsageError, cron, every, rrule
+from rota.sched.model.attempts import End
 from rota.testing import Sandbox
+
+from tests.store.stores import on_every_store
 
 NEW_YEAR = datetime(2030, 1, 1, tzinfo=UTC)
 PAYROLL = cron("0 17 L * *", tz="Europe/Berlin", calendar="firm", roll="previous")
 
 
-def payroll(when=PAYROLL, handler="pay", **days):
+def payroll(when=PAYROLL, handler="pay", timeout=None, **days):
     app = App("wages")
     app.calendar("firm", base="DE-BE", **days)
 
@@ -18,7 +23,7 @@ def payroll(when=PAYROLL, handler="pay", **days):
     def pay(ctx: Context) -> str:
         return str(ctx.nominal_date)
 
-    app.schedule("payroll", pay.call(), when)
+    app.schedule("payroll", pay.call(), when, timeout=timeout)
     return app
 
 
@@ -120,6 +125,35 @@ def test_a_month_keeps_its_day_when_the_schedule_gets_another_handler():
         ticks = sandbox.client.next_ticks("payroll", 4)
         sandbox.client.apply(payroll(when, handler="pay_better"))
         assert sandbox.client.next_ticks("payroll", 4) == ticks
+
+
+@on_every_store
+def test_each_store_keeps_the_nominal_date_through_a_redrive_a_backfill_and_an_edit(place):
+    house, app = place.house, payroll(replace(PAYROLL, misfire="run_earliest", overlap="wait"), closed=["2025-10-31"])
+    scheduler, worker = house.join(), house.join("worker")
+    house.queues.append("wages")
+
+    def run(outcome="succeeded", **more):
+        (begun,) = house.begin(worker, *house.claim(scheduler))
+        house.run(house.store.settle([End(begun.key, begun.fence, outcome, **more)]))
+        return begun.key.scheduled_for[:10], json.loads(begun.policy)["nominal_date"]
+
+    with Client.open(place.url) as client:
+        client.apply(app)
+        past, table = "'2025-05-30T15:00:00.000000Z'", f"{house.store.prefix}job"
+        place.sql(f"update {table} set scheduled_for = {past}, next_run_at = {past}, zone_data = null")
+        assert run("dead", reason="the bank is down") == ("2025-05-30", "2025-05-31")
+        client.redrive("payroll")
+        assert run() == ("2025-05-30", "2025-05-31")
+        assert len(client.backfill("payroll", "2025-10-01", "2025-11-30").runs) == 2
+        first = house.claim(scheduler)
+        client.apply(payroll(app.schedules["payroll"].when, timeout=9, closed=["2025-10-31"]))
+        (begun,) = house.begin(worker, *first)
+        house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")]))
+        assert json.loads(begun.policy)["nominal_date"] == "2025-10-31"
+        assert run() == ("2025-11-28", "2025-11-30")
+        client.set_calendar("firm", closed=["2025-05-30"])
+        assert client.backfill("payroll", "2025-05-01", "2025-05-31", unknown=True).left == {"succeeded": 1}
 
 
 def test_wrong_declarations_are_refused():

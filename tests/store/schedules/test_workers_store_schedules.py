@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
-from rota import App, Call, Client, every
+from rota import App, Call, Client, cron, every
 from rota.sched.member.stats import Stats
 from rota.sched.store import open_store
 from rota.sched.store.sql.store import SqlStore
@@ -161,3 +161,25 @@ async def test_a_worker_neither_adds_nor_changes_nor_removes_the_entries_of_beat
     deployment.client.apply(with_beat(changed="1h", deleted="1h"))
     await deployment.start(with_beat(changed="2h", added="1h"))
     assert await deployment.stored() == {"own": 1, "changed": 1, "deleted": 1}
+
+
+def with_calendar(*closed):
+    app = version(payroll=cron("0 17 L * *", calendar="firm", roll="previous"))
+    app.calendar("firm", closed=closed)
+    return app
+
+
+async def test_the_calendar_of_the_version_that_remains_wins(deployment):
+    client, apps = deployment.client, (with_calendar(), with_calendar("2030-01-31"))
+    before, after = (app.calendars["firm"] for app in apps)
+    old, new = [await deployment.start(app) for app in apps]
+    assert (client.calendar("firm"), len([*client.schedules()])) == (before, 1)
+    deployment.stop(old)
+    await new.keeper.check(new.id)
+    assert client.calendar("firm") == after
+    await deployment.start(apps[0])  # a worker of the old version restarts
+    assert client.calendar("firm") == after
+    with pytest.warns(UserWarning, match="app shop declares calendar firm"):
+        client.set_calendar("firm", closed=["2030-02-28"])
+    await deployment.start(apps[1])
+    assert client.calendar("firm") == after
