@@ -79,14 +79,11 @@ class Memory(NamedTuple):
         finally_runs = min(max(runs, schedule.max_runs), runs + (ticks or schedule.max_runs))
         return Memory(job_id, self.request, runs, finally_runs, anchor=anchor)
 
-    def continued(self, schedule: Schedule, *, replaces: bool = False) -> Schedule:
-        """Returns the schedule for a new job. It keeps its phase if it `replaces` a job, and a rule goes on with its COUNT."""
-        counts = "COUNT=" in (schedule.rrule or "")
-        return (
-            replace(schedule, anchor=datetime.fromisoformat(self.anchor))
-            if self.anchor and (replaces or counts)
-            else schedule
-        )
+    def continued(self, schedule: Schedule) -> Schedule:
+        """Returns the schedule for a new job. A rule without a start goes on with its COUNT."""
+        if self.anchor is None or "COUNT=" not in (schedule.rrule or ""):
+            return schedule
+        return replace(schedule, anchor=datetime.fromisoformat(self.anchor))
 
     def cancelled(self, by: str | None, reason: str | None) -> Memory:
         """Returns the record after a cancel. If the job was paused, `by` and `reason` say who paused it and why."""

@@ -202,7 +202,7 @@ class _Apply:
 
     def _add(self, job: NewJob, memory: Memory) -> bool:
         """Plans a new job for `finish` to store, unless the schedule has ended. Returns whether it has planned one."""
-        schedule = memory.continued(schedule_of(job), replaces=job.name in self.before).anchored(self.now)
+        schedule = memory.continued(schedule_of(job)).anchored(self.now)
         first = next_run(schedule, memory.runs, self.now)
         if first is None:
             self._learn(job, memory)
@@ -223,7 +223,8 @@ class _Apply:
             if memory.runs or job.name in self.before:
                 row = yield from continue_at(self.store, job, answer.id, memory.runs, self.before.get(str(job.name)))
                 self._learn(job, (yield from memory_of(self.store, memory, answer.id, row)))
-                self.ticks[str(job.name)] = next_ticks(job.when, row.scheduled_for, row.runs_left)
+                when = yield from stored_bound(self.store, row.schedule)
+                self.ticks[str(job.name)] = next_ticks(when, row.scheduled_for, row.runs_left)
             if pause := memory.pause or (yield from _pause_of_runs(self.store, memory.job)):
                 yield from self.store.change(answer.id, Pause(*pause)).steps()
         changed = {name: memories_text({**self.known[name], self.app: memory}) for name, memory in self.learned.items()}
