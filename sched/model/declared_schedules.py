@@ -5,7 +5,7 @@ upsert from restarting a schedule that has ended.
 """
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from datetime import datetime
 from typing import Any, Literal, NamedTuple
@@ -79,14 +79,11 @@ class Memory(NamedTuple):
         finally_runs = min(max(runs, schedule.max_runs), runs + (ticks or schedule.max_runs))
         return Memory(job_id, self.request, runs, finally_runs, anchor=anchor)
 
-    def continued(self, schedule: Schedule, *, replaces: bool = False) -> Schedule:
-        """Returns the schedule for a new job. It keeps its phase if it `replaces` a job, and a rule goes on with its COUNT."""
-        counts = "COUNT=" in (schedule.rrule or "")
-        return (
-            replace(schedule, anchor=datetime.fromisoformat(self.anchor))
-            if self.anchor and (replaces or counts)
-            else schedule
-        )
+    def continued(self, schedule: Schedule) -> Schedule:
+        """Returns the schedule for a new job. A rule without a start goes on with its COUNT."""
+        if self.anchor is None or "COUNT=" not in (schedule.rrule or ""):
+            return schedule
+        return replace(schedule, anchor=datetime.fromisoformat(self.anchor))
 
     def cancelled(self, by: str | None, reason: str | None) -> Memory:
         """Returns the record after a cancel. If the job was paused, `by` and `reason` say who paused it and why."""
@@ -130,6 +127,14 @@ def undone_by_deploy(name: object, policy: object, *, cancel: bool) -> str | Non
         return None
     what, remedy = ("cancel", "remove it from the code, or pause it") if cancel else ("change", "change the code, too")
     return f"app {app} declares schedule {name}, so the next deploy or restart of a worker undoes this {what}: {remedy}"
+
+
+def calendar_undone_by_deploy(name: str, figures: Iterable[Mapping[str, Any]]) -> str | None:
+    """The warning for a user who changes a calendar that a live worker declares. `figures` are those of the live members."""
+    apps = [app for each in figures for app, hashes in each.get(DECLARES, {}).items() if CALENDAR + name in hashes]
+    if not apps:
+        return None
+    return f"app {min(apps)} declares calendar {name}, so the next deploy or restart of a worker undoes this change: change the code, too"
 
 
 def stored_schedule(value: Any) -> Schedule | None:
