@@ -255,9 +255,10 @@ def _described(ref: JobRef) -> dict[str, Any]:
 def update(client: Client, job: str | None, name: str | None, queue: str | None, **definition: Any) -> None:
     """Change a stored job.
 
-    Everything that you do not name stays the same, but --every drops the options that its interval cannot have. The value `none` restores the
-    default of a policy, as in `--jitter none`. If you change a schedule's times, the current day, week or month keeps its one
-    run. The command prints the next ticks. The ticks that a paused schedule has missed are then left for `rota backfill`.
+    Everything that you do not name stays the same, but an --every that is no whole number of days drops --exclude and the time
+    zone. The value `none` restores the default of a policy, as in `--jitter none` or `--calendar none`. If you change a schedule's
+    times, the current day, week or month keeps its one run. The command prints the next ticks. The ticks that a paused schedule
+    has missed are then left for `rota backfill`.
     """
     target = job or name
     if target is None or (job and name):

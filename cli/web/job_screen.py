@@ -17,8 +17,10 @@ from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.client.explain.findings import is_sleep
 from rota.sched.client.explain.live import expires_first
 from rota.sched.model.backfill import PORTION, UNKNOWN, Gap
-from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.model.declared_schedules import calendar_names, schedule_in
 from rota.sched.model.former_times import passed_ticks, times_since
+from rota.sched.store.common.job_calendars import with_calendars
+from rota.sched.store.transaction import transaction
 lazy from rota.cli.web.connections import Desk, Reader
 lazy from rota.sched.store.views import JobView, Row
 lazy from rota.sched.timing.schedule import Schedule
@@ -46,7 +48,9 @@ async def gaps(client: Reader, job: Row | None, now: str) -> dict[str, Any] | No
 
     Ticks without a record in the store are left out, because they may have run.
     """
-    if job is None or (schedule := stored_schedule(job["schedule"])) is None:
+    if job is not None and calendar_names(job):
+        (job,) = await client.run(transaction(reads=True)(with_calendars)(client.store, [job]))
+    if job is None or (schedule := schedule_in(job)) is None:
         return None
     cursor = datetime.fromisoformat(job["scheduled_for"])
     end = min(cursor, datetime.fromisoformat(now))

@@ -3,11 +3,14 @@
 import json
 import re
 import shlex
+from types import SimpleNamespace
 
 import pytest
 from rota import Call, Client, cron, every, rrule
 from rota.cli import actions
 from rota.cli.main import app as command
+from rota.sched.broker.messages import Delivery
+from rota.sched.gateway import commands
 from rota.sched.gateway.client import requests
 from rota.sched.model.access import Right
 from rota.sched.model.names import HandlerRow
@@ -85,8 +88,8 @@ def test_an_update_changes_the_kind_and_the_calendar(rota, client):
     for words, expected in (
         ("--cron '0 9 * * *' --cron '0 17 * * *'", cron(["0 9 * * *", "0 17 * * *"])),
         ("--calendar office --business-day 3", cron(["0 9 * * *", "0 17 * * *"], calendar="office", business_day=3)),
-        ("--cron '0 9 1 * *' --roll next --business-day none", cron("0 9 1 * *", calendar="office", roll="next")),
-        ("--calendar none --roll none", cron("0 9 1 * *")),
+        ("--cron '0 9 1 * *' --roll next", cron("0 9 1 * *", calendar="office", roll="next")),
+        ("--calendar none", cron("0 9 1 * *")),
         (f"--every 1mo --start '{START}'", SCHEDULES["months"]),
     ):
         rota("update", "pay", *shlex.split(words))
@@ -117,14 +120,21 @@ def test_rows_that_differ_only_in_their_calendar_have_different_keys(rota, clien
     assert sorted(job["schedule"]["calendar"] for job in client.schedules()) == ["FR", "US"]
 
 
+@pytest.mark.parametrize("name", WHENS)
+def test_an_amqp_submit_can_have_each_kind(name):
+    properties = SimpleNamespace(
+        reply_to=None, headers=None, type="job.submit", user_id="ann", message_id="m1", app_id=None
+    )
+    of_python = requests.submit(PAY, SCHEDULES[name], {}).body
+    for body in (of_python, {"handler": "pay", "when": WHENS[name]}):
+        read = commands.read(Delivery(1, 1, "rota.submit", json.dumps(body).encode(), properties, redelivered=False))
+        assert read.submission.when == SCHEDULES[name]
+
+
 @on("sqlite")
-@pytest.mark.parametrize("sender", ["python", "any language"])
-def test_amqp_commands_can_have_each_kind(client, sender):
-    client.run(client.store.access(allow=[Right("ann", "submit"), Right("ann", "change")]))
-    for name, when in WHENS.items():
-        body = requests.submit(PAY, SCHEDULES[name], {"name": name}).body
-        send(client, body if sender == "python" else body | {"when": when}, kind="job.submit", message_id=name)
-    assert_all_stored(client)
+def test_an_amqp_update_gives_a_schedule_a_calendar(client):
+    client.run(client.store.access(allow=[Right("ann", "change")]))
+    client.submit(PAY, SCHEDULES["list"], name="list")
     send(client, {"id": "list", "set": {"calendar": "office", "roll": "skip"}}, kind="job.update")
     assert client.get("list").job["schedule"] == WHENS["list"] | {"calendar": "office", "roll": "skip"}
 
@@ -168,6 +178,7 @@ def test_the_console_shows_each_kind_and_its_form_keeps_it(rota, client, place):
     for words in ("Friday; At 12:30", "previous business day in office", "last business day", "every 1mo", "BYDAY=2TU"):
         assert words in listed
     assert all(each.text() in page for each, page in zip(SCHEDULES.values(), others, strict=True))
+    assert all("<h2>Gaps</h2>" in page for page in others)
 
     forms = pages(place.url, *(f"/do?do=update&id={name}" for name in SCHEDULES))
     for name, page in zip(SCHEDULES, forms, strict=True):
