@@ -213,7 +213,7 @@ def _plain(days: tuple[Span, ...]) -> dict[str, str] | list[str] | None:
 def _weekend(days: Iterable[str] | None) -> tuple[str, ...] | None:
     if days is None:
         return None
-    given = [None] if isinstance(days, str) or not isinstance(days, Iterable) else list(days)
+    given = [None] if isinstance(days, str | bytes) or not isinstance(days, Iterable) else list(days)
     if not all(isinstance(day, str) and (day.lower() in _SHORT or day.title() in WEEKDAYS) for day in given):
         raise UsageError(f"weekend is {quoted(days)}: give a list of days of the week, such as ['fri', 'sat']")
     found = {str(day)[:3].lower() for day in given}

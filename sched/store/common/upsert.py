@@ -6,7 +6,7 @@ A job's handler and tenant never change, because they decide who may change the 
 handler ends the job. A new job takes over its next tick, its pause and the rest of its `max_runs`. Another tenant has
 its own schedule under that name.
 
-A schedule with an `end` or `max_runs` has the memory of a declared one (`schedule_jobs.py`), so it stays ended.
+A schedule that can end, by `end`, `max_runs` or its rule, has the memory of a declared one (`schedule_jobs.py`), so it stays ended.
 """
 
 from collections.abc import Callable, Iterable
@@ -70,7 +70,8 @@ def upsert(store: Store, job: NewJob, named: Iterable[str], add: Add, *, repeate
 
 def _can_end(job: NewJob) -> bool:
     schedule = schedule_of(job)
-    return schedule.max_runs is not None or schedule.end is not None
+    bounded_rule = any(part in (schedule.rrule or "") for part in ("COUNT=", "UNTIL="))
+    return schedule.max_runs is not None or schedule.end is not None or bounded_rule
 
 
 def _begin(store: Store, job: NewJob, add: Add) -> Steps[JobRef | NewJob]:
@@ -79,13 +80,15 @@ def _begin(store: Store, job: NewJob, add: Add) -> Steps[JobRef | NewJob]:
     memory = yield from after_end(store, job, (yield from _memories(store, job)), SUBMITTED)
     if memory.was_cancelled and memory.request != job.request:
         memory = Memory()  # another plan under the same name
+    schedule = memory.continued(schedule)
     if memory.job is not None and next_run(schedule, memory.runs, (yield from store.clock())) is None:
         if memory.request in {"", job.request}:
             return JobRef(memory.job, duplicate=True)
         used_up = schedule.max_runs is not None and memory.runs >= schedule.max_runs
         remedy = f"raise max_runs above its {memory.runs} runs" if used_up else "give a later end"
+        remedy = "give the rule a later start or end" if schedule.rrule and not used_up else remedy
         raise Conflict(f"schedule {name!r} has ended, so this change would never run: {remedy}, or use another name")
-    if (yield from add([job])) != [JobRef(job.id, duplicate=False)]:
+    if (yield from add([job._replace(when=schedule)])) != [JobRef(job.id, duplicate=False)]:
         return job
     if memory.runs:
         yield from continue_at(store, job, job.id, memory.runs, None)
@@ -110,7 +113,7 @@ def _remember(store: Store, job: NewJob, job_id: str) -> Steps[None]:
         name, memory = str(job.name), (yield from memory_of(store, Memory(request=job.request), job_id, row))
         known = memories((yield from store.declarations([name], job.tenant)).get(name))
         old = known.get(SUBMITTED, Memory())
-        if (old.job, old.request, old.finally_runs) != (memory.job, memory.request, memory.finally_runs):
+        if any(getattr(old, each) != getattr(memory, each) for each in ("job", "request", "finally_runs", "anchor")):
             yield from store.write_declarations({name: memories_text({**known, SUBMITTED: memory})}, job.tenant)
 
 

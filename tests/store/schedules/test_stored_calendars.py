@@ -6,12 +6,13 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 import sqlalchemy as sa
-from rota import Call, Client, Conflict, NotFound, UsageError, cron, every
+from rota import App, Call, Client, Conflict, NotFound, UsageError, cron, every, rrule
 from rota.sched.store.common import sweep_calendars
 from rota.sched.store.common.calendars import write_calendar
 from rota.sched.store.transaction import transaction
 from rota.sched.timing import calendars
 from rota.sched.timing.calendars import Calendar
+from rota.testing import Sandbox
 
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers
 from tests.waiting import BOUND, until
@@ -218,3 +219,17 @@ def test_an_interval_keeps_its_phase_when_it_gets_a_calendar(place, client):
     job = client.submit(PAY, every("7d", start=soon))
     edited = client.update(job, start=None, calendar="always", roll="next")
     assert [*map(datetime.fromisoformat, edited.next_ticks)] == [soon + timedelta(weeks=n) for n in range(3)]
+
+
+def test_an_upsert_does_not_restart_a_rule_that_has_ended():
+    app, runs = App("shop"), []
+
+    @app.handler
+    def remind() -> None:
+        runs.append(1)
+
+    with Sandbox(app, datetime(2030, 1, 1, tzinfo=UTC)) as box:
+        for _ in range(3):
+            box.client.submit(remind.call(), rrule("FREQ=HOURLY;COUNT=2"), name="remind", on_conflict="replace")
+            box.advance("3h")
+    assert len(runs) == 2
