@@ -13,7 +13,7 @@ from typing import Any, Literal, NamedTuple
 from rota.sched.base import storable
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import UsageError
-from rota.sched.model.edits import Definition, Update, differences, with_anchor
+from rota.sched.model.edits import Definition, Update, differences
 from rota.sched.model.policy import NO_POLICY, NUMBERS, OWN, Policy
 from rota.sched.model.request import stored_text
 from rota.sched.timing.backlog import Backlog
@@ -165,18 +165,14 @@ def schedule_in(job: Mapping[str, Any], fields: Any = None) -> Schedule | None:
 
 
 def with_stored_ticks(job: NewJob, row: Mapping[str, Any]) -> NewJob:
-    """Lets a declared interval go on counting elapsed time if it is stored so, and the code has not changed its times.
-
-    The job also gets the stored anchor, which is no difference.
-    """
+    """Lets a declared interval go on counting elapsed time if it is stored so, and the code has not changed its times."""
     stored, given = stored_schedule(row["schedule"]), as_given(job.when) if isinstance(job.when, Schedule) else None
     same = (
         stored
         and given
         and all(getattr(stored, name) == getattr(given, name) for name in ("every", "months", "tz", "start", "local"))
     )
-    when = given if given and same else job.when
-    return job._replace(when=with_anchor(stored, when))
+    return job._replace(when=given) if given and same else job
 
 
 def difference(row: Mapping[str, Any] | None, job: NewJob) -> Applied | None:

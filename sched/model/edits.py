@@ -407,7 +407,7 @@ def _revised_when(job: str, old: When | None, update: Update, now: datetime) -> 
     return when
 
 
-def with_anchor(old: When | None, new: When) -> When:
+def _with_anchor(old: When | None, new: When) -> When:
     """Gives a schedule the anchor of the one that it replaces, if it is of the same kind. A `start` takes an anchor's place."""
     if not (isinstance(old, Schedule) and isinstance(new, Schedule)) or old.anchor is None or new.anchor is not None:
         return new
@@ -417,7 +417,7 @@ def with_anchor(old: When | None, new: When) -> When:
 
 def _anchored(old: When | None, new: When, now: datetime, cursor: datetime) -> When:
     """Returns the new times as the store keeps them. An interval that gets its first anchor keeps the phase of its cursor."""
-    if not isinstance(new := with_anchor(old, new), Schedule):
+    if not isinstance(new := _with_anchor(old, new), Schedule):
         return new
     if isinstance(old, Schedule) and old.every and new.every and new.by_dates:
         step = timedelta(seconds=new.every)
