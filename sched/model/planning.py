@@ -16,12 +16,12 @@ from typing import Any, NamedTuple
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.base.errors import RotaError
 from rota.sched.base.stored_words import BY_OVERLAP
+from rota.sched.timing.calendars import Calendar, is_code
 from rota.sched.timing.plan import GRACE, Advance, NewRun, advance, due_time, new_run, skips_late, sum_missed
 from rota.sched.timing.recompute import by_current_rules, corrected, kept_from, ran_early, zone_mark
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import first_tick, jitter_of, next_tick
 from rota.sched.timing.zones import zone_source
-lazy from rota.sched.timing.calendars import Calendar
 
 MOST_WAITING = 100
 """With `overlap="skip"`, at most this many ticks wait for a backfilled run. Further ticks are skipped."""
@@ -41,17 +41,18 @@ def _parsed(schedule: str, calendar: Calendar | None = None) -> Schedule:
 
     The cache matters: many jobs share a schedule, and validating it costs more than planning a tick.
     """
-    parsed = Schedule.from_json(json.loads(schedule))
-    return parsed if calendar is None else parsed.using(calendar)
+    fields = json.loads(schedule)
+    return Schedule.from_json(fields if calendar is None else {**fields, "calendar": calendar})
 
 
 @lru_cache(maxsize=8192)
 def own_calendar(schedule: str | None) -> str | None:
     """The name of the stored calendar that a stored schedule needs."""
     try:
-        return _parsed(schedule).own_calendar if schedule and '"calendar"' in schedule else None
-    except Exception:  # noqa: BLE001 - the plan pauses a job whose schedule is broken
-        return None
+        name = json.loads(schedule)["calendar"] if schedule and '"calendar"' in schedule else None
+    except ValueError, LookupError, TypeError, RecursionError:
+        return None  # the plan pauses a job whose schedule is broken
+    return name if isinstance(name, str) and not is_code(name) else None
 
 
 class _Ticks(NamedTuple):

@@ -153,7 +153,8 @@ def amend(old: Schedule | None, new: Schedule, job_id: str, place: Place, now: d
     settled, ready = _settle(old, job_id, place, now)
     # If the clock was set back, a tick that was claimed before must not run again.
     after = max(now, place.since, (old and place.passed(old)) or now)
-    anchor = place.cursor if old is not None and old.every is not None and new.every is not None else after
+    in_phase = old is not None and old.every is not None and new.every is not None
+    anchor = place.nominal(old, place.cursor).astimezone(UTC) if old and in_phase else after
     skipped: list[Skipped] = []
     if old is None:
         switch = Switch(local(new, _first(new, after, anchor)))

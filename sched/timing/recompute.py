@@ -90,6 +90,8 @@ def _by_calendar(schedule: Schedule, tick: datetime, pending: datetime, now: dat
     if schedule.roll == "skip":
         return next(later, None)
     coming = next((each for each in later if _origins(schedule, each)[-1] >= pending), None)
+    if coming is not None and _origins(schedule, coming)[0] <= pending:
+        return coming
     passed = previous(partial(next_tick, schedule, anchor=tick), after + timedelta.resolution)
     if passed is not None and _origins(schedule, passed)[0] >= pending:
         return min(tick, coming or tick)

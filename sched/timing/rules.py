@@ -20,6 +20,7 @@ class Rule(NamedTuple):
 
     fixed: whether it names times of day. Otherwise it follows elapsed time through a clock change.
     with_seconds: whether its times can lie between whole minutes.
+    until: the last instant of a recurrence rule, which local time cannot express in a repeated hour.
     """
 
     times: Times
@@ -28,6 +29,7 @@ class Rule(NamedTuple):
     tz: str
     dst_gap: DstGap
     dst_overlap: DstOverlap
+    until: datetime | None = None
 
 
 class Rules(NamedTuple):
@@ -59,7 +61,8 @@ def _rules(schedule: Schedule, calendar: Calendar | None) -> Rules:
         return Rule(times, fixed, with_seconds, schedule.tz, schedule.dst_gap, schedule.dst_overlap)
 
     if schedule.cron is None:
-        whole = rule(_from_origin(schedule))
+        times = _from_origin(schedule)
+        whole = rule(times)._replace(until=None if schedule.rolls else getattr(times, "until", None))
         return Rules(whole, (whole,))
     crons = tuple(map(parse, schedule.expressions))
     groups = [crons, *(tuple(each for each in crons if each.fixed == fixed) for fixed in (True, False))]

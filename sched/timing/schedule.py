@@ -3,9 +3,8 @@
 Users create these values with `at`, `after`, `cron`, `every` and `rrule`. AMQP commands and the store hold them as JSON.
 """
 
-import re
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from copy import copy
 from dataclasses import dataclass, field, fields, replace
 from datetime import UTC, date, datetime, timedelta
 from typing import Any, Literal, TypedDict, Unpack, get_args
@@ -13,20 +12,13 @@ from typing import Any, Literal, TypedDict, Unpack, get_args
 from rota.sched.base.arguments import check_count, check_text, quoted
 from rota.sched.base.durations import delay_seconds, duration_text, rfc3339, seconds, utc, wall_time, written_time
 from rota.sched.base.errors import UsageError
-from rota.sched.base.user_warnings import warn_user
+from rota.sched.timing.arguments import LONGEST, chooses_days, cron_texts, excluded, months_in
 from rota.sched.timing.calendars import Calendar, is_code, of_code
-from rota.sched.timing.cron import parse
-from rota.sched.timing.fields import short_names
 from rota.sched.timing.policies import MISFIRE, DstGap, DstOverlap, Overlap, Roll, misfires, warn_about
 from rota.sched.timing.zones import instant_in, instant_of, zone, zone_names
 lazy from rota.sched.timing.rrule import read
 lazy from rota.sched.timing.ticks import check_tick_count, first_ticks
 
-_LONGEST = 1_000
-"""The longest expression or zone name, in characters."""
-_MOST_EXPRESSIONS = 50
-_MONTHS = re.compile(r"p?([0-9]{1,4}) ?(?:(mos?|mons?|months?)|y|yrs?|years?)|p([0-9]{1,4})m")
-_CHOOSES_DAYS = re.compile(r"WEEKLY|DAILY.*INTERVAL=(?!1\b)|BY(DAY|MONTHDAY|YEARDAY|WEEKNO|SETPOS)")
 KINDS = ("cron", "every", "months", "rrule")
 """The fields that say when a schedule fires. It has exactly one of them."""
 
@@ -93,19 +85,19 @@ class Schedule:
             raise UsageError(
                 "a schedule has either a cron expression, an interval or a recurrence rule: give one of them"
             )
-        if isinstance(self.every, str) and (found := _MONTHS.fullmatch(self.every.strip().lower())):
-            self._set(every=None, months=int(found[3] or 0) or int(found[1] or 0) * (1 if found[2] else 12))
+        if (months := months_in(self.every)) is not None:
+            self._set(every=None, months=months)
         for name in ("every", "catchup_window", "grace", "jitter"):
             value = getattr(self, name)
             if value is not None:
                 object.__setattr__(self, name, seconds(value, name))
-        check_text(self.tz, "tz", _LONGEST)
+        check_text(self.tz, "tz", LONGEST)
         # Store the canonical spellings, which schedulers of every release can read.
-        self._set(tz=zone(self.tz).key, cron=None if self.cron is None else _expressions(self.cron))
+        self._set(tz=zone(self.tz).key, cron=None if self.cron is None else cron_texts(self.cron))
         self._check_policies()
         self._check_numbers()
         self._check_bounds()
-        self._set(exclude=_dates(self.exclude))
+        self._set(exclude=excluded(self.exclude))
         if self.rrule is not None:
             self._read_rule(self.rrule)
         self._check_calendar()
@@ -159,7 +151,9 @@ class Schedule:
 
     def using(self, calendar: Calendar) -> Schedule:
         """Returns the schedule bound to its stored calendar."""
-        return replace(self, days=calendar)
+        bound = copy(self)  # `replace` would check all fields again
+        object.__setattr__(bound, "days", calendar)
+        return bound
 
     def anchored(self, now: datetime) -> Schedule:
         """Returns the schedule as a store keeps it, if it is submitted now. A rule without a start begins with the next minute."""
@@ -215,7 +209,7 @@ class Schedule:
 
     def _read_rule(self, text: str) -> None:
         rule, start, tz, exclude = read(text, self.start, None if self.tz == "UTC" else self.tz)
-        self._set(rrule=rule, start=start, tz=tz, exclude=_dates((*self.exclude, *exclude)))
+        self._set(rrule=rule, start=start, tz=tz, exclude=excluded((*self.exclude, *exclude)))
 
     def _check_calendar(self) -> None:
         if isinstance(self.calendar, Calendar):
@@ -225,7 +219,7 @@ class Schedule:
                 raise UsageError(f"{name} needs a calendar: give one, such as calendar='US' or calendar='DE-BE'")
             self._set(days=None)
             return
-        check_text(self.calendar, "calendar", _LONGEST)
+        check_text(self.calendar, "calendar", LONGEST)
         if (self.roll is None) == (self.business_day is None):
             raise UsageError(
                 f"calendar {self.calendar!r} needs either roll or business_day: for a tick on a closed day, give roll "
@@ -245,12 +239,7 @@ class Schedule:
             raise UsageError(
                 f"business_day is {quoted(self.business_day)}: give 1 to 31, or -1 to -31 to count from the month's end"
             )
-        crons = map(parse, self.expressions)
-        if (
-            any(len(each.dates.values) < 31 or len({day % 7 for day in each.weekdays.values}) < 7 for each in crons)
-            or (self.every or 0) > 86_400
-            or _CHOOSES_DAYS.search(self.rrule or "")
-        ):
+        if chooses_days(self.expressions, self.every, self.rrule):
             raise UsageError(
                 f"business_day chooses the day, but so does {self.text()!r}: name only times of day and months, as in "
                 "'0 9 * * *' or every('1mo'), or use roll instead"
@@ -324,42 +313,10 @@ def _zone_of(start: object) -> str:
     return str(name) if name in zone_names() else "UTC"
 
 
-def _expressions(given: object) -> str | tuple[str, ...]:
-    """Checks one cron expression or several. The order of several does not matter, and a single one is kept as text."""
-    texts = given if isinstance(given, list | tuple) else [given]
-    if not 1 <= len(texts) <= _MOST_EXPRESSIONS:
-        raise UsageError(f"cron has {len(texts)} expressions: give from 1 to {_MOST_EXPRESSIONS}")
-    for text in texts:
-        check_text(text, "cron", _LONGEST)
-    found = sorted({parse(short_names(text)).text for text in texts})
-    return found[0] if len(found) == 1 else tuple(found)
-
-
 def _plain(value: Any) -> Any:
     if isinstance(value, datetime):
         return rfc3339(value)
     return list(value) if isinstance(value, tuple) else value
-
-
-def _dates(values: Iterable[date | str]) -> tuple[str, ...]:
-    if isinstance(values, str | bytes) or not isinstance(values, Iterable):
-        raise UsageError(f"exclude is {quoted(values)}: give a list of dates")
-    found = {_date(value) for value in values}
-    if not found and values != ():
-        warn_user(
-            "exclude is empty, so it skips no date: leave it out, or skip holidays with calendar='US', roll='skip'"
-        )
-    if len(found) > 1000:
-        raise UsageError(f"exclude has {len(found)} dates: give at most 1000")
-    return tuple(sorted(found))
-
-
-def _date(value: date | str) -> str:
-    if type(value) is date:
-        return value.isoformat()
-    with suppress(TypeError, ValueError):
-        return date.fromisoformat(value).isoformat()  # type: ignore[arg-type]
-    raise UsageError(f"exclude has {quoted(value)}: give dates such as '2026-12-25'")
 
 
 When = Once | Schedule
@@ -407,7 +364,7 @@ def at(instant_: datetime, *, tz: str | None = None) -> Once:
     """
     if tz is None:
         return Once(at=utc(instant_, "at"))
-    check_text(tz, "tz", _LONGEST)
+    check_text(tz, "tz", LONGEST)
     return Once(at=instant_of(instant_, tz))
 
 

@@ -19,7 +19,7 @@ from typing import NamedTuple
 from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import UsageError
-from rota.sched.timing.business_days import Rolled
+from rota.sched.timing.business_days import FARTHEST, Rolled
 from rota.sched.timing.cron import YEARS
 from rota.sched.timing.rules import Rule, rules_of
 from rota.sched.timing.zones import Period, both_folds, changes, instant_of, period, zone
@@ -39,9 +39,10 @@ def next_tick(schedule: Schedule, after: datetime, anchor: datetime) -> datetime
 
     anchor: any tick of the schedule. It fixes the phase of an interval without a start. Other schedules do not use it.
     """
-    start, end = (None, None) if schedule.rolls else (schedule.start, schedule.end)  # these bound its nominal times
-    if start is not None and after < start:
-        after = start - timedelta.resolution
+    if schedule.start is not None and after < schedule.start:
+        early = timedelta(days=FARTHEST + 1) if schedule.rolls else timedelta.resolution
+        after = schedule.start - min(early, schedule.start - after)
+    end = None if schedule.rolls else schedule.end  # with a roll, `start` and `end` bound the nominal times
     try:
         tick = _next(schedule, after, schedule.start or anchor)
     except OverflowError:  # past the year 9999
@@ -158,7 +159,8 @@ def recomputed(schedule: Schedule, cursor: datetime, offset: timedelta | None, n
 
 @lru_cache(maxsize=131_072)
 def _next_of_rule(rule: Rule, after: datetime) -> datetime | None:
-    return _next_fixed(rule, after) if rule.fixed else _next_elapsed(rule, after)
+    tick = _next_fixed(rule, after) if rule.fixed else _next_elapsed(rule, after)
+    return None if tick is None or tick > (rule.until or tick) else tick
 
 
 def first_tick(schedule: Schedule, now: datetime, anchor: datetime | None = None) -> datetime:

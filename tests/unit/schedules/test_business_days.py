@@ -137,6 +137,17 @@ def test_start_and_end_lose_no_rolled_tick_and_none_rolls_onto_an_excluded_date(
     assert days(roll="previous", exclude=["2030-08-30", "2030-10-31"]) == ["08-29", "09-30", "11-29"]
 
 
+def test_a_rolled_schedule_can_start_far_ahead():
+    schedule = cron("0 9 1 * *", start="2090-01-01", calendar="DE", roll="next")
+    assert schedule.next_ticks(1, after=utc("2030-01-01")) == [utc("2090-01-02 09:00")]
+
+
+def test_an_interval_that_loses_its_calendar_returns_to_its_day():
+    old = every("7d", calendar="DE", roll="next").anchored(utc("2030-04-15 09:00"))
+    place = Place(utc("2030-04-23 09:00"), utc("2030-04-23 09:00"), utc("2030-04-15 09:00"), paused=False, live=0)
+    assert amend(old, every("7d"), "job", place, utc("2030-04-16")).settled.next == utc("2030-04-22 09:00")
+
+
 def test_a_preview_names_the_holiday():
     (moved,) = fires(cron("0 9 25 * *", calendar="US", roll="next"), utc("2030-12-01"), 1)
     assert (moved.nominal.day, moved.local.day, moved.note) == (25, 26, "moved from 2030-12-25 (Christmas Day)")
