@@ -117,7 +117,7 @@ def _with_calendar(schedule: Schedule, store: str | None) -> Schedule:
     try:
         client = common.client(store)
     except UsageError as error:
-        raise UsageError(f"{unknown(name, ())}. For a calendar of your own, Rota needs the store: {error}") from None
+        raise UsageError(f"{error}; without a store, {unknown(name, ())}") from None
     with client:
         return client.run(transaction(reads=True)(bound)(client.store, schedule))
 
