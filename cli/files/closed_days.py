@@ -90,9 +90,9 @@ def _events(lines: list[str], encoding: str | None) -> list[Any]:
     except ValueError as error:
         raise UsageError(f"it is no valid iCalendar file ({str(error)[:200]}): export it again") from None
     for event in events:
-        for part, error in event.errors:
+        for part, cause in event.errors:
             if part in _TIMES:
-                raise UsageError(f"the event {quoted(str(event.get('SUMMARY', '')))} has a wrong {part}: {error[:200]}")
+                raise UsageError(f"the event {quoted(str(event.get('SUMMARY', '')))} has a wrong {part}: {cause[:200]}")
     return events
 
 
