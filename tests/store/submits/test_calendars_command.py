@@ -111,6 +111,7 @@ def test_a_calendar_from_its_start_to_its_delete(place):
         client.submit(Call("send", {}, "mail"), when, name="report")
         assert "moved the next tick of 1 schedule" in rota("add office --closed '2051-01-02=Bridge day'")
         assert client.next_ticks("report", 1)[0].date() == date(2051, 1, 3)
+        assert "would be empty" in rota("set office", 2)
         closed = {"2030-12-24": "Eve", "2051-01-02": "Bridge day"}
         stored = {"name": "office", "base": "FR", "weekend": ["sun"], "closed": closed, "open": {"2051-07-14": ""}}
         assert json.loads(rota("list --json")) == stored
