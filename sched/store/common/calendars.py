@@ -16,7 +16,7 @@ from typing import Any
 from rota.sched.base.errors import Conflict, NotFound, UsageError
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.timing.calendars import Calendar, check_own_name, unknown
-from rota.sched.timing.schedule import Schedule
+from rota.sched.timing.schedule import Schedule, When
 lazy from rota.sched.model.declared_schedules import stored_schedule
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.store.protocol import Store
@@ -85,7 +85,8 @@ def with_calendars(store: Store, jobs: Sequence[NewJob]) -> Steps[Sequence[NewJo
     ]
     if not named:
         return jobs
-    rows, ready = {}, {}
+    rows: dict[str, list[Any]] = {}
+    ready: dict[When, When] = {}
     for name, schedule in sorted(named, key=itemgetter(0)):
         if name not in rows:
             rows[name] = yield from store.hold_calendars([name])
@@ -103,7 +104,7 @@ def stored_bound(store: Store, value: Any) -> Steps[Schedule | None]:
     if schedule is None or (name := schedule.own_calendar) is None:
         return schedule
     calendar = _by_name((yield from store.hold_calendars([name]))).get(name)
-    return calendar and schedule.using(calendar)
+    return None if calendar is None else schedule.using(calendar)
 
 
 @transaction(reads=True)

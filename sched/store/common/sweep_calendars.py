@@ -11,9 +11,11 @@ a job, and other writers of SQLite get their turn between two batches.
 """
 
 import json
-from collections.abc import Callable, Generator, Iterable, Sequence
+import time
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from contextlib import suppress
 from datetime import datetime
-from functools import lru_cache
+from functools import cache, lru_cache
 from typing import Any, NamedTuple
 
 from rota.sched.base.durations import count_text
@@ -21,12 +23,15 @@ from rota.sched.base.errors import UsageError
 from rota.sched.store.common.calendars import read_calendars
 from rota.sched.store.transaction import Steps, Transaction, Work, run_awaited, transaction
 from rota.sched.timing.calendars import Calendar, is_code, of_code
+from rota.sched.timing.plan import due_time
 from rota.sched.timing.recompute import calendar_mark, corrected
 from rota.sched.timing.schedule import Schedule
 lazy from rota.sched.store.protocol import AsyncLink, Store
 
 BATCH = 250
 """The most schedules that one transaction moves."""
+SLICE = 0.05
+"""The seconds for which a sweep computes at a time. A scheduler can do nothing else meanwhile."""
 
 
 class Cursor(NamedTuple):
@@ -48,9 +53,9 @@ def sweep(store: Store, names: Iterable[str]) -> Generator[Transaction[Any], Any
         after, more = None, True
         while more and (found := (yield _outdated(store, name, after))):
             calendar, now, cursors = found
-            moves = [(old, new) for old in cursors if (new := _corrected(old, calendar, now)) != old]
-            written = (yield _write(store, calendar, moves)) if moves else set()
-            moved += sum(old.tick != new.tick for old, new in moves if old.id in written)
+            for moves in _moves(cursors, calendar, now):
+                written = yield _write(store, calendar, moves)
+                moved += sum(old.tick != new.tick for old, new in moves if old.id in written)
             after, more = cursors[-1].id, len(cursors) == BATCH
     return moved
 
@@ -96,14 +101,23 @@ def _parsed(schedule: str, calendar: Calendar) -> Schedule:
     return Schedule.from_json(json.loads(schedule)).using(calendar)
 
 
-def _corrected(old: Cursor, calendar: Calendar, now: datetime) -> Cursor:
-    try:
-        tick, due, mark = corrected(
-            _parsed(old.schedule, calendar), old.id, old.tick, old.due, now, old.mark, back=False
-        )
-    except Exception:  # noqa: BLE001 - a row may hold anything, and its claim pauses it
-        return old
-    return old._replace(tick=tick, due=due, mark=mark)
+def _moves(cursors: Sequence[Cursor], calendar: Calendar, now: datetime) -> Iterator[list[tuple[Cursor, Cursor]]]:
+    """Yields the cursors that change, each with its new form, in portions that take at most about SLICE to compute."""
+
+    @cache  # many schedules differ only in their ids, and so only in their jitter
+    def recomputed(schedule: str, tick: datetime, mark: str | None) -> tuple[datetime, datetime, str | None]:
+        return corrected(_parsed(schedule, calendar), "", tick, tick, now, mark, back=False)
+
+    moves, began = [], time.monotonic()
+    for old in cursors:
+        with suppress(Exception):  # a row may hold anything, and its claim pauses it
+            tick, _, mark = recomputed(old.schedule, old.tick, old.mark)
+            due = old.due if tick == old.tick else due_time(_parsed(old.schedule, calendar), old.id, tick, tick)
+            if (new := old._replace(tick=tick, due=due, mark=mark)) != old:
+                moves.append((old, new))
+        if moves and (old is cursors[-1] or time.monotonic() - began > SLICE):
+            yield moves
+            moves, began = [], time.monotonic()
 
 
 @transaction(pinned=True, again=True)

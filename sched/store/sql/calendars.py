@@ -60,7 +60,7 @@ def _move(count: int) -> sa.TextClause:
 
 def move_cursors(store: Base, moves: Sequence[tuple[Cursor, Cursor]]) -> Steps[set[str]]:
     free = {*map(_cursor, (yield from in_portions(_LOCK_FREE, [old.id for old, _ in moves])))}
-    now, params = (yield from store.now()), {}
+    now, params = (yield from store.now()), dict[str, Any]()
     moves = [(old, new) for old, new in moves if old in free]
     for n, (old, new) in enumerate(moves):
         due = rfc3339(old.due) if new.tick == old.tick else max(rfc3339(new.due), now)
