@@ -6,9 +6,9 @@ from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.user_warnings import warn_user
 from rota.sched.client.base import Base, request
 from rota.sched.client.plans import Plan, surely
-from rota.sched.model.declared_schedules import calendar_undone_by_deploy
 from rota.sched.store.transaction import transaction
 from rota.sched.timing.calendars import Calendar, Days, check_own_name, is_code, of_code
+lazy from rota.sched.model.declared_schedules import calendar_undone_by_deploy
 lazy from rota.sched.store.common.calendars import all_calendars, delete_calendar, one_calendar, write_calendar
 lazy from rota.sched.store.common.sweep_calendars import sweep
 

@@ -263,7 +263,12 @@ def _calendar_note(schedule: Schedule, tick: datetime) -> str | None:
         return f"{counted}, without {closed(past)}" if past else counted
     days = [each.date() for each in nominal_times(schedule, tick)]
     others = [each for each in days if each != day]
-    return f"{'also for' if day in days else 'moved from'} {closed(others)}" if others else None
+    if not others:
+        return None
+    low, high = min(day, *others), max(day, *others)
+    passed = [each for n in range((high - low).days) if (each := low + timedelta(days=n)) not in (day, *others)]
+    note = f"{'also for' if day in days else 'moved from'} {closed(others)}"
+    return f"{note}, past {closed(passed)}" if passed else note
 
 
 def _before_gap(rule: Rule, at: datetime, local: datetime) -> datetime:

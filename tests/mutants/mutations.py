@@ -937,8 +937,8 @@ MUTATIONS = (
         (
             Edit(
                 "sched/model/declared_schedules.py",
-                "now) if schedule.end is None else next_tick(schedule, now, now)",
-                "now)",
+                "if schedule.end or schedule.rrule else",
+                "if schedule.rrule else",
             ),
         ),
         (f"{CROSSINGS}[6]",),

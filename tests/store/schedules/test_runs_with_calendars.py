@@ -44,6 +44,12 @@ def test_a_payroll_runs_on_the_last_business_day_and_knows_its_date():
         assert [run.result for run in sandbox.run_due()] == ["None"]
 
 
+def test_explain_names_a_holiday_that_a_tick_has_rolled_past():
+    with Sandbox(app := payroll(closed={"2030-03-29": "Stocktaking"}), NEW_YEAR + timedelta(days=60)) as sandbox:
+        sandbox.client.apply(app)
+        assert "(a Sunday), past 2030-03-29 (Stocktaking)" in sandbox.client.explain("payroll")[0].text
+
+
 def test_the_nominal_date_is_local_and_a_submit_can_use_a_declared_calendar():
     app = payroll()
     with Sandbox(app, NEW_YEAR) as sandbox:
