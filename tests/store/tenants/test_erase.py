@@ -41,7 +41,7 @@ on_two = on(POSTGRES, "sqlite")
 
 WITHOUT_DATA_OF_TENANTS = {
     *("store", "migration", "number", "duty", "member", "regating", "notice", "queue", "handler", "served"),
-    *("broker_in_use", "broker_queue", "broker_consumer"),
+    *("broker_in_use", "broker_queue", "broker_consumer", "calendar"),
 }
 OUT_OF_REACH = {"mailbox_lease", "mailbox_binding", "mailbox_letter"}
 """They have the events and replies of Celery, which expire."""
