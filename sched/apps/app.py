@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial, wraps
 from importlib import import_module
-from typing import Any, Concatenate, Protocol, Self, TypedDict, Unpack, overload
+from typing import Any, Concatenate, Protocol, Self, TypedDict, Unpack, get_args, overload
 from weakref import WeakValueDictionary
 
 from rota.sched.base.arguments import check_flags, quoted
@@ -24,7 +24,7 @@ from rota.sched.handlers.discovery import import_package, qualified_name
 from rota.sched.handlers.handler import Handler, HandlerOptions, Reaction
 from rota.sched.handlers.hooks import Hook, submit_hook
 from rota.sched.model.job import Call, OnConflict
-from rota.sched.model.policy import Duration, Retry, positive
+from rota.sched.model.policy import DEFAULTS, Duration, Reacting, Retry, given, positive
 from rota.sched.model.request import Submission, new_job
 from rota.sched.timing.calendars import Calendar, Days, check_own_name
 from rota.sched.timing.schedule import Schedule
@@ -70,6 +70,9 @@ class ScheduleOptions(TypedDict, total=False):
     retry: Retry | Mapping[str, Any] | None
     timeout: Duration | None
     expires: Duration | None
+    priority: int | None
+    deadline: Duration | None
+    on_late: Reacting | str | None
     on_conflict: OnConflict | None
 
 
@@ -145,6 +148,9 @@ class App:
         _APPS[self._token] = self
         self.dead_handler: Handler[..., Any] | None = None
         self.cancel_handler: Handler[..., Any] | None = None
+        self.late_handler: Handler[..., Any] | None = None
+        self._job_defaults: dict[str, dict[str, Any]] = {}
+        """By the name of a handler, the options that it gives to its jobs. Most handlers have no entry."""
         self.submit_hooks: list[SubmitHook] = []
         self._packages: list[tuple[str, tuple[str, ...] | None]] = []
         self.handlers: dict[str, Handler[..., Any]] = {}
@@ -277,6 +283,11 @@ class App:
             on_dead: a handler of this app that takes a `DeadRun`. It gets one job when a run of this handler fails for good.
             on_cancel: a handler of this app that takes a `CancelledRun`. It gets one job when a run of this handler is cancelled, or
                 expires after it began. That job starts once the run and its own children have stopped.
+            priority: the priority of its jobs, from 0 to 9, the most urgent. Default: that of the run that submits the job, or 0.
+            deadline: the time from a run's tick within which the run has to succeed, such as "1h". A late run goes on.
+                Each submit stores `priority` and `deadline` with its job, so a change does not reach the jobs that are stored.
+            on_late: a handler of this app that takes a `LateRun`. It gets one job when a run of this handler misses its deadline,
+                or a schedule of this handler is overdue.
             together: lets the function take many jobs in one call.
 
         Raises:
@@ -298,10 +309,11 @@ class App:
             raise UsageError(
                 f"app {self.name} already has a handler {handler.name!r}: give this one another name={more}"
             )
-        if handler.on_dead is not None:
-            self._check_reaction(handler.on_dead, "on_dead")
-        if handler.on_cancel is not None:
-            self._check_reaction(handler.on_cancel, "on_cancel")
+        for option in get_args(Reaction):
+            if (reacting := getattr(handler, option)) is not None:
+                self._check_reaction(reacting, option)
+        if defaults := given({name: getattr(handler, name) for name in DEFAULTS}):
+            self._job_defaults[handler.name] = defaults
         handler.app, handler.hooks = self, self.run_hooks
         self.handlers[handler.name] = handler
         self._check_async_hooks()
@@ -343,6 +355,22 @@ class App:
         """
         self.cancel_handler = self._for_whole_app(function, "on_cancel", self.cancel_handler)
         return self.cancel_handler
+
+    def on_late[R, **P](self, function: Callable[P, R]) -> Handler[..., R]:
+        """Registers the handler that gets one job when a run is late or a schedule is overdue, if its job and handler have no `on_late`.
+
+            @app.on_late
+            def page(late: LateRun) -> None:
+                log.error("%s is late: %s", late.run, late.reason)
+
+        Args:
+            function: a function that takes a `LateRun`, or such a handler of this app.
+
+        Raises:
+            UsageError: the function has other parameters, or the app already has such a handler.
+        """
+        self.late_handler = self._for_whole_app(function, "on_late", self.late_handler)
+        return self.late_handler
 
     def _for_whole_app[R, **P](
         self, function: Callable[P, R], option: Reaction, known: Handler[..., Any] | None
@@ -501,8 +529,8 @@ class App:
             call: the handler and its arguments, from `handler.call(...)`.
             when: the schedule, from `cron`, `every` or `rrule`.
             expect: the longest time that the schedule may be without a successful run, such as "26h".
-            options: `queue`, `tenant`, `retry`, `timeout` and `expires`, as for `Client.submit`. The name takes the place
-                of `key` and `on_conflict`.
+            options: `queue`, `tenant`, `retry`, `timeout`, `expires`, `priority`, `deadline` and `on_late`, as for
+                `Client.submit`. The name takes the place of `key` and `on_conflict`.
 
         Raises:
             UsageError: the app already has a schedule of this name, or an argument is invalid.

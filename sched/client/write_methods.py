@@ -111,6 +111,12 @@ class WriteMethods(Base):
                 one-off job at the resume, and a job with `needs` or an `order_key` once it no longer waits for other jobs.
             expect: the longest time that a schedule may be without a successful run, such as "26h". After that, it is overdue, and
                 `rota status` says so.
+            priority: from 0 to 9, the most urgent. An urgent job passes the backlog of its queue, but no earlier job of its order
+                key. Default: the handler's, or else that of the run that submits a one-off job, or else 0.
+            deadline: the time from a run's tick within which the run has to succeed, such as "1h". A job that runs once can have an
+                aware datetime instead. A late run goes on. Default: the handler's.
+            on_late: a handler that takes a `LateRun`, or its name. It gets one job when a run misses its deadline, or the schedule is
+                overdue. Default: the `on_late` of the job's handler, or else of its app.
 
         Raises:
             UsageError: an argument is invalid.
@@ -243,7 +249,8 @@ class WriteMethods(Base):
             reason: the reason for the record.
             connection: changes the job in a transaction of yours, as for `submit`. The change takes effect when you commit.
             parts: new values for single fields: `cron`, `every` or `rrule`, their parameters, and `retry`, `timeout`,
-                `expires`, `expect` and `queue`. None restores the default, if the field has one: `queue`, `cron`, `every` and
+                `expires`, `expect`, `priority`, `deadline`, `on_late` and `queue`.
+                None restores the default, if the field has one: `queue`, `cron`, `every` and
                 `rrule` do not. `roll` and `business_day` replace each other, and `calendar=None` removes both. A `retry` given as
                 a dict changes only the numbers in it.
 

@@ -368,7 +368,9 @@ class Sandbox:
     # The simulated worker.
 
     def _registered(self) -> object:
-        return [(dict(each.handlers), each.dead_handler, each.cancel_handler) for each in self.app.apps]
+        return [
+            (dict(each.handlers), each.dead_handler, each.cancel_handler, each.late_handler) for each in self.app.apps
+        ]
 
     def _run(self, message: Dispatch) -> None:
         if self._announced != self._registered():  # the test has added a handler or an `on_dead`

@@ -22,14 +22,15 @@ from rota.sched.handlers.together import Items, Together
 from rota.sched.model.job import Call, Origin
 from rota.sched.model.limits import Limit
 from rota.sched.model.limits.cost import Cost, check_cost
-from rota.sched.model.policy import Retry, given, positive
+from rota.sched.model.policy import Duration, Retry, check_priority, given, is_instant, positive
 lazy from rota.sched.handlers.context import Context
 lazy from rota.sched.handlers.hooks import Hook
+lazy from rota.sched.model.late import LateRun
 lazy from rota.sched.model.on_cancel import CancelledRun
 lazy from rota.sched.model.on_dead import DeadRun
 
 Isolate = Literal["process"]
-Reaction = Literal["on_dead", "on_cancel"]
+Reaction = Literal["on_dead", "on_cancel", "on_late"]
 
 
 class Owner(Origin, Protocol):
@@ -38,6 +39,7 @@ class Owner(Origin, Protocol):
     inherit_tenant: bool
     dead_handler: Handler[..., Any] | None
     cancel_handler: Handler[..., Any] | None
+    late_handler: Handler[..., Any] | None
 
 
 class SharingRun(ABC):
@@ -64,6 +66,9 @@ class Handler[**P, R]:
         limit: Limit | None = None,
         on_dead: Handler[..., Any] | None = None,
         on_cancel: Handler[..., Any] | None = None,
+        priority: int | None = None,
+        deadline: Duration | None = None,
+        on_late: Handler[..., Any] | None = None,
         together: Together | None = None,
     ) -> None:
         _check_function(function)
@@ -74,6 +79,10 @@ class Handler[**P, R]:
             raise UsageError(f'handler {name}: isolate is {quoted(isolate)}: give "process", or leave it out')
         if isolate and together:
             raise UsageError(f"handler {name}: a call of many jobs cannot have its own process: leave out isolate")
+        if is_instant(deadline):
+            raise UsageError(
+                f"handler {name}: deadline is {quoted(deadline)}: give a duration from the tick, such as 1h"
+            )
         update_wrapper(self, function, updated=())
         # Copy the function's attributes first, so that they cannot override the attributes of a handler.
         vars(self).update({k: v for k, v in getattr(function, "__dict__", {}).items() if k not in _RESERVED})
@@ -86,6 +95,9 @@ class Handler[**P, R]:
         self.limit = limit
         self.on_dead = on_dead
         self.on_cancel = on_cancel
+        self.priority = check_priority(priority)
+        self.deadline = positive(deadline, "deadline")
+        self.on_late = on_late
         self.app: Owner | None = None
         self.thread_hook: Callable[[], AbstractContextManager[object]] | None = None
         """A framework's context manager for per-thread state, such as Django's connections.
@@ -124,9 +136,9 @@ class Handler[**P, R]:
 
     @property
     def options(self) -> dict[str, Any]:
-        """The handler's retry policy, timeout, limit, `on_dead` and `on_cancel`, as the JSON that a worker writes to the store.
+        """The handler's options, as the JSON that a worker writes to the store.
 
-        The field `on_dead` has the `on_cancel`, too.
+        The field `on_dead` has the `on_cancel` and the `on_late`, too.
         """
         own = {"default": self.default_key, "cost": self._cost}
         limit = self.limit and given({"name": self.limit.name, **self.limit.rules(), **own})
@@ -135,18 +147,26 @@ class Handler[**P, R]:
             "app": (self.app.dead_handler if self.app else None, "on_dead"),
             "own_cancel": (self.on_cancel, "on_cancel"),
             "app_cancel": (self.app.cancel_handler if self.app else None, "on_cancel"),
+            "own_late": (self.on_late, "on_late"),
+            "app_late": (self.app.late_handler if self.app else None, "on_late"),
         }
         on_dead = {whose: to._as_reaction(option) for whose, (to, option) in reacting.items() if to} or None  # noqa: SLF001 - no part of the public interface
-        return given({"retry": self.retry.numbers(), "timeout": self.timeout, "limit": limit, "on_dead": on_dead})
+        of_runs = {"retry": self.retry.numbers(), "timeout": self.timeout, "limit": limit, "on_dead": on_dead}
+        return given({**of_runs, "priority": self.priority, "deadline": self.deadline})
 
     def _as_reaction(self, option: Reaction) -> dict[str, str]:
-        """Returns the data that a store needs to submit this handler for a dead or cancelled run.
+        """Returns the data that a store needs to submit this handler for a dead, cancelled or late run.
 
-        Raises UsageError if the handler does not take a `DeadRun` or a `CancelledRun`, as the option requires.
+        Raises UsageError if the handler does not take a `DeadRun`, a `CancelledRun` or a `LateRun`, as the option requires.
         """
-        kind, word, at = (
-            (DeadRun, "dead", "died_at") if option == "on_dead" else (CancelledRun, "cancelled", "cancelled_at")
-        )
+        kind: type
+        match option:
+            case "on_dead":
+                kind, word, at = DeadRun, "dead", "died_at"
+            case "on_cancel":
+                kind, word, at = CancelledRun, "cancelled", "cancelled_at"
+            case "on_late":
+                kind, word, at = LateRun, "late", "deadline"
         first = next(iter(self._arguments.signature.parameters), "")
         example: dict[str, Any] = {"job_id": "", "handler": "", "queue": "", "tenant": None, "args": {}, "reason": ""}
         example |= dict.fromkeys(("scheduled_for", at), "2000-01-01T00:00:00Z")
@@ -240,6 +260,9 @@ class HandlerOptions(TypedDict, total=False):
     limit: Limit | None
     on_dead: Handler[..., Any] | None
     on_cancel: Handler[..., Any] | None
+    priority: int | None
+    deadline: Duration | None
+    on_late: Handler[..., Any] | None
 
 
 def _check_limit(limit: object, handler: str, signature: inspect.Signature) -> None:

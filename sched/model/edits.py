@@ -375,7 +375,7 @@ def revised(job_id: str, old: Definition, update: Update, now: datetime, cursor:
         when=_anchored(old.when, _revised_when(job_id, old.when, update, now), now, cursor),
         policy=_revised_policy(old.policy, update.parts),
     )
-    requests.check_expect(new.policy, new.when)
+    requests.check_policy(new.policy, new.when)
     if new.when != old.when:
         requests.check_when(new.when)
         warn_of_exclusions(job_id, new.when, now)

@@ -33,6 +33,7 @@ class Inheritance(NamedTuple):
         handler. They keep `on_dead` from being called in an endless loop (see `Policy`).
     after_cancel: the run is the job of an `on_cancel`, or descends from one.
     after_alert: the same for the `on_dead` of an app.
+    priority: for the jobs that get none from their submit or their handler.
     """
 
     tenant: str | None
@@ -41,6 +42,7 @@ class Inheritance(NamedTuple):
     dead_handler: str | None = None
     after_cancel: bool | None = None
     after_alert: bool | None = None
+    priority: int | None = None
 
 
 INHERITANCE: ContextVar[Inheritance | None] = ContextVar("inheritance", default=None)

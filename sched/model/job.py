@@ -8,7 +8,7 @@ from rota.sched.base import submitter
 from rota.sched.base.errors import Conflict
 from rota.sched.base.shell import argument
 from rota.sched.base.stored_words import REPLACES
-from rota.sched.model.policy import NO_POLICY, Duration, Policy, Retry
+from rota.sched.model.policy import NO_POLICY, Deadline, Duration, Policy, Reacting, Retry
 from rota.sched.model.secret_requests import differs_only_in_key
 from rota.sched.timing.schedule import Once, Schedule, When
 lazy from rota.sched.model.steps import NewSignal
@@ -67,6 +67,9 @@ class Options(TypedDict, total=False):
     signal: str | tuple[str, Any] | None
     signal_key: str | None
     max_delay: Duration | None
+    priority: int | None
+    deadline: Deadline | None
+    on_late: Reacting | str | None
 
 
 class ResultType(Protocol):
@@ -99,6 +102,7 @@ class Origin(Protocol):
 
     name: str
     store: str | Callable[[], str] | None
+    _job_defaults: dict[str, dict[str, Any]]
 
     @property
     def submit_hooks(self) -> Sequence[Callable[[Call], Mapping[str, Any] | None]]: ...
@@ -135,6 +139,11 @@ class Call(_OfApp):
     def __post_init__(self, _like: Call | None) -> None:
         if _like is not None:
             self.of(_like.app, _like.returns)
+
+    @property
+    def _defaults(self) -> Mapping[str, Any]:
+        """The options that the handler gives to its jobs (`Policy.with_defaults`)."""
+        return {} if (app := self.app) is None else app._job_defaults.get(self.handler, {})  # noqa: SLF001
 
     def __reduce_ex__(self, protocol: SupportsIndex) -> Any:
         """A copy, and a pickle, belong to the same app."""
@@ -310,6 +319,10 @@ def repetition(
     same = request in {None, job.request} or known == job.id  # with the same id, the job may have been updated since
     if not (same or differs_only_in_key(str(request), job.request, (each.args for each in job.family))):
         remedy = "use another job key, or send the same handler, args, queue, time, retry, timeout and expires"
+        own = job.policy.requested
+        remedy += (
+            ", with the same priority, deadline and on_late" if own.priority or own.deadline or own.on_late else ""
+        )
         remedy += ", with the same needs and regardless" if job.needs else ""
         remedy += ", with the same order_key and release_on_dead" if job.order_key else ""
         if job.name is not None:

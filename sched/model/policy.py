@@ -1,24 +1,31 @@
 """Retry policies of handlers, and the policies of single jobs. Pure: the random number is an argument."""
 
 import json
+import re
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, fields, replace
-from datetime import date, timedelta
-from typing import Any
+from datetime import date, datetime, timedelta
+from typing import Any, Literal, Protocol
 
 from rota.sched.base.arguments import check_count, quoted
-from rota.sched.base.durations import seconds
+from rota.sched.base.durations import instant, rfc3339, seconds, utc
 from rota.sched.base.errors import UsageError
+from rota.sched.base.ids import check_name
 from rota.sched.base.tracing import checked
 
 type Duration = float | str | timedelta
+type Deadline = Duration | datetime
 
 Errors = tuple[type[BaseException], ...]
 NUMBERS = ("attempts", "base", "cap", "retry_for")
 """The fields of a Retry that can be written as JSON."""
-OWN = ("retry", "timeout", "expires", "expect")
+OWN = ("retry", "timeout", "expires", "expect", "priority", "deadline", "on_late")
 """The fields of a Policy that are options of a submit."""
+DEFAULTS = ("priority", "deadline")
+"""The options of a handler that a submit writes into its job's policy, so that stores read only the policy."""
+MOST_URGENT = 9
+"""The highest priority. The lowest, 0, is the default."""
 TIES = {
     "app": "app",
     "needs": "needs",
@@ -41,10 +48,17 @@ _NOTES = (
     "after_cancel",
     "after_alert",
     "nominal_date",
+    "implied",
 )
 _RETIRED = ("outcomes", "timers")
 """Fields that earlier releases have stored in the policies of runs. `from_json` skips them."""
 _NOT_OPTIONS = frozenset(("trace", *_NOTES, *_RETIRED))
+
+
+class Reacting(Protocol):
+    """The part of a `Handler` that the option `on_late` uses."""
+
+    def _as_reaction(self, option: Literal["on_late"]) -> dict[str, str]: ...
 
 
 class _DefaultCount(int):
@@ -125,6 +139,10 @@ class Policy:
     timeout: the time limit of each attempt, in seconds.
     expires: the time after a run's due time within which each attempt has to start, in seconds.
     expect: the time within which a schedule has to succeed again, in seconds (`rota.sched.model.expect`).
+    priority: from 0 to MOST_URGENT. It is 0 only if that overrides a default.
+    deadline: when a run has to have succeeded, in seconds from its tick. A job that runs once can have RFC 3339 text instead.
+    on_late: the name of the handler that hears of a late run.
+    implied: the names of the options that the submit has not given, but taken from the handler or from the submitting run.
     trace: the `traceparent` and `tracestate` of the submitting code (`rota.sched.base.tracing`).
     app: the app whose code declares the schedule (`rota.sched.client.apply`).
     after: a job that had the same key and was running when this job replaced it. No run of this job begins before that
@@ -154,6 +172,10 @@ class Policy:
     timeout: float | None = None
     expires: float | None = None
     expect: float | None = None
+    priority: int | None = None
+    deadline: float | str | None = None
+    on_late: str | None = None
+    implied: list[str] | None = None
     trace: str | None = None
     app: str | None = None
     after: str | None = None
@@ -186,6 +208,25 @@ class Policy:
         if unknown := set(own) - set(OWN):
             raise UsageError(f"a job's policy has no field {min(unknown)!r}: use {', '.join(OWN)}")
         return replace(policy(**own), trace=checked(value.get("trace")), **{name: value.get(name) for name in _NOTES})
+
+    @property
+    def requested(self) -> Policy:
+        """The policy without its implied options, which a deploy may change between two equal requests."""
+        if self.implied is None and self.priority != 0:
+            return self
+        implied: dict[str, Any] = dict.fromkeys(self.implied or ())
+        return replace(self, **{"priority": self.priority or None, **implied, "implied": None})
+
+    def with_defaults(self, defaults: Mapping[str, Any]) -> Policy:
+        """Fills in those of DEFAULTS that the submit has not given. They override earlier defaults."""
+        new, implied = dict[str, Any](), set(self.implied or ())
+        for name in DEFAULTS:
+            if defaults.get(name) is not None and (name in implied or getattr(self, name) is None):
+                new[name] = defaults[name] or None
+                implied = implied | {name} if new[name] else implied - {name}
+        if self.priority == 0 and not defaults.get("priority"):
+            new["priority"] = None
+        return replace(self, **new, implied=sorted(implied) or None) if new else self
 
     def retrying(self, handlers: Retry) -> Retry:
         """Returns the retry policy that applies: the job's numbers, and the rest from the handler's policy."""
@@ -234,18 +275,48 @@ def from_columns(row: Any) -> str | None:
     return stored
 
 
-def policy(
+def policy(  # noqa: PLR0913 - OWN
     retry: Retry | Mapping[str, Any] | None = None,
     timeout: Duration | None = None,
     expires: Duration | None = None,
     expect: Duration | None = None,
+    *,
+    priority: int | None = None,
+    deadline: Deadline | None = None,
+    on_late: Reacting | str | None = None,
 ) -> Policy:
     """Creates a job's policy from the options of a submit. Raises UsageError for invalid values."""
-    if retry is None and timeout is None and expires is None and expect is None:
+    if retry is timeout is expires is expect is priority is deadline is on_late is None:
         return NO_POLICY
-    return Policy(
-        _numbers(retry), positive(timeout, "timeout"), positive(expires, "expires"), positive(expect, "expect")
-    )
+    times = positive(timeout, "timeout"), positive(expires, "expires"), positive(expect, "expect")
+    return Policy(_numbers(retry), *times, check_priority(priority), _deadline(deadline), _handler_name(on_late))
+
+
+def check_priority(value: object) -> int | None:
+    if value is None:
+        return None
+    if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value <= MOST_URGENT:
+        raise UsageError(f"priority is {quoted(value)}: give a whole number from 0 to {MOST_URGENT}, the most urgent")
+    return int(value)
+
+
+def is_instant(deadline: object) -> bool:
+    """Whether a deadline is given as a time, and not as a duration."""
+    return isinstance(deadline, date) or (isinstance(deadline, str) and bool(re.match(r"\s*\d{4}-\d", deadline)))
+
+
+def _deadline(value: Any) -> float | str | None:
+    if not is_instant(value):
+        return positive(value, "deadline")
+    return rfc3339(instant(value, "deadline") if isinstance(value, str) else utc(value, "deadline"))
+
+
+def _handler_name(value: Any) -> str | None:
+    if hasattr(value, "_as_reaction"):
+        return str(value._as_reaction("on_late")["handler"])  # noqa: SLF001 - no part of the public interface
+    if callable(value):
+        raise UsageError(f"on_late is {quoted(value)}: give a handler, with @app.handler above it, or its name")
+    return None if value is None else check_name(value, "on_late")
 
 
 def _numbers(retry: object) -> dict[str, Any] | None:

@@ -27,7 +27,7 @@ from rota.sched.model.job import Call, NewJob, OnConflict
 from rota.sched.model.job import Options as Options  # noqa: PLC0414 - other modules import it from here
 from rota.sched.model.job_graph import JobGraph, Known
 from rota.sched.model.order import order_fields
-from rota.sched.model.policy import NO_POLICY, OWN, Duration, Policy, Retry, given, policy, positive
+from rota.sched.model.policy import NO_POLICY, OWN, Deadline, Duration, Policy, Reacting, Retry, given, policy, positive
 from rota.sched.model.secret_requests import stamped
 from rota.sched.model.steps import check_name as check_signal_name
 from rota.sched.model.steps import new_signal
@@ -74,6 +74,9 @@ class Parts(TypedDict, total=False):
     timeout: Duration | None
     expires: Duration | None
     expect: Duration | None
+    priority: int | None
+    deadline: Deadline | None
+    on_late: Reacting | str | None
     queue: str | None
 
 
@@ -114,15 +117,16 @@ def new_job(
     on_conflict = "refuse" if (chosen := options.get("on_conflict")) is None else chosen
     _check_conflict(on_conflict, options, when)
     args = args_text(call.args)
-    own = policy(options.get("retry"), options.get("timeout"), options.get("expires"), options.get("expect"))
+    own = policy(**{name: value for name, value in options.items() if name in OWN})  # type: ignore[arg-type]
     if app is not None:
         own = replace(own, app=app)
-    check_expect(own, when)
+    check_policy(own, when)
     if isinstance(when, Schedule) and when.exclude:
         warn_of_exclusions(name or f"of {call.handler}", when, datetime.now(UTC))
     order = order_fields(options.get("order_key"), options.get("release_on_dead"), when)
     order |= _of_key(options, on_conflict)
-    whole, identity = _with_context(own, call, when, options.get("meta")), ("", tenant, name, key, scope)
+    whole = _with_context(_with_defaults(own, call, when), call, when, options.get("meta"))
+    identity = ("", tenant, name, key, scope)
     job = NewJob(
         new_job_id(), queue, call.handler, args, when, *identity, whole, submitter, on_conflict, call.returns, **order
     )
@@ -165,7 +169,16 @@ def request_of(job: NewJob, own: Policy) -> str:
 
 
 def _member_request(job: NewJob) -> str:
-    return request_of(job, Policy(**{name: getattr(job.policy, name) for name in (*OWN, "needs")}))
+    return request_of(job, Policy(**{name: getattr(job.policy, name) for name in (*OWN, "implied", "needs")}))
+
+
+def _with_defaults(own: Policy, call: Call, when: When) -> Policy:
+    """Adds the options of the call's handler, and to a job that runs once the priority of the submitting run."""
+    inherited = INHERITANCE.get() if isinstance(when, Once) else None
+    defaults = {"priority": inherited and inherited.priority, **call._defaults}  # noqa: SLF001
+    if call.app is None and own.priority == 0:  # the handler is not known yet, and may have a priority to override
+        return own
+    return own.with_defaults(defaults)
 
 
 def _with_context(own: Policy, call: Call, when: When, meta: object) -> Policy:
@@ -191,8 +204,10 @@ def _with_context(own: Policy, call: Call, when: When, meta: object) -> Policy:
 
 
 def _carries(call: Call) -> bool:
-    """Whether a submit hook, or the submitting run, may add values to a job that has no options."""
-    return INHERITANCE.get() is not None or ((app := call.app) is not None and bool(app.submit_hooks))
+    """Whether a submit hook, the handler or the submitting run may add values to a job that has no options."""
+    if INHERITANCE.get() is not None:
+        return True
+    return (app := call.app) is not None and (bool(app.submit_hooks) or call.handler in app._job_defaults)  # noqa: SLF001
 
 
 def _named(call: Call) -> bool:
@@ -345,7 +360,7 @@ def request_hash(  # noqa: PLR0913, PLR0917 - the whole request
 
     It is the SHA-256 of the handler, its args with sorted keys, queue, tenant and time, and of the job's own policy and order key if it has any.
     """
-    when = as_given(when) if isinstance(when, Schedule) else when
+    when, own = as_given(when) if isinstance(when, Schedule) else when, own.requested
     request = [handler, queue, tenant, when.to_json(), *([own.to_json()] if own else []), *([order] if order else [])]
     text = canonical([request, json.loads(args)])
     return stamped(hashlib.sha256(blanked(text).encode()).hexdigest(), [args])
@@ -365,8 +380,12 @@ def check_when(when: object) -> None:
         raise UsageError(f"when is {quoted(when)}: give at(...), after(...), cron(...) or every(...)")
 
 
-def check_expect(own: Policy, when: When | None) -> None:
-    """Raises UsageError if a job that runs once has an `expect`."""
+def check_policy(own: Policy, when: When | None) -> None:
+    """Raises UsageError if a job that runs once has an `expect`, or a schedule has a time as its deadline."""
+    if isinstance(own.deadline, str) and isinstance(when, Schedule):
+        raise UsageError(
+            f"deadline {own.deadline} is a time, but each run of a schedule needs its own: give a duration from the tick, such as 1h"
+        )
     if own.expect is not None and isinstance(when, Once):
         raise UsageError(
             f"expect {duration_text(own.expect)} is for schedules, but this job runs once: leave it out, or use expires to "

@@ -9,7 +9,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.model.job import Call, OnConflict, Options
 from rota.sched.model.needs import listed
 from rota.sched.timing.schedule import Once, When
-lazy from rota.sched.model.policy import Duration, Retry
+lazy from rota.sched.model.policy import Deadline, Duration, Reacting, Retry
 
 
 class KeywordOptions(TypedDict, total=False):
@@ -25,6 +25,9 @@ class KeywordOptions(TypedDict, total=False):
     signal: str | tuple[str, Any] | None
     signal_key: str | None
     max_delay: Duration | None
+    priority: int | None
+    deadline: Deadline | None
+    on_late: Reacting | str | None
 
 
 _NOT_GIVEN: Any = object()
@@ -58,7 +61,7 @@ class Submission:
     Args:
         call: the handler and its arguments, from `handler.call(...)`.
         when: the time or schedule. Default: now.
-        key, name, queue, tenant, retry, timeout, expires, expect, on_conflict, meta, needs, regardless, order_key, release_on_dead, signal, signal_key, max_delay: as for `Client.submit`.
+        key, name, queue, tenant, retry, timeout, expires, expect, on_conflict, meta, needs, regardless, order_key, release_on_dead, signal, signal_key, max_delay, priority, deadline, on_late: as for `Client.submit`.
     """
 
     call: Call
@@ -80,6 +83,9 @@ class Submission:
     signal: _Option[str | tuple[str, Any]] = _Option()
     signal_key: _Option[str] = _Option()
     max_delay: _Option[Duration] = _Option()
+    priority: _Option[int] = _Option()
+    deadline: _Option[Deadline] = _Option()
+    on_late: _Option[Reacting | str] = _Option()
 
     __hash__ = object.__hash__  # two equal submissions are two jobs, so a set has to keep both
 

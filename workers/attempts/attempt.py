@@ -333,7 +333,9 @@ class Attempt:
             return None
         dead = str(self.run.key) if policy.dead_handler == self.run.handler else policy.dead
         tenant = tenant if app and app.inherit_tenant else None
-        inherited = Inheritance(tenant, policy.meta, dead, policy.dead_handler, policy.after_cancel, policy.after_alert)
+        inherited = Inheritance(
+            tenant, policy.meta, dead, policy.dead_handler, policy.after_cancel, policy.after_alert, policy.priority
+        )
         return inherited if any(inherited) else None
 
     def key_in(self, limit: Limit) -> str:

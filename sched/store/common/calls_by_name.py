@@ -67,7 +67,7 @@ def _with_args(jobs: Sequence[NewJob], args: Mapping[str, str]) -> list[NewJob]:
             needs = tuple(each if isinstance(each, str) else renewed(each) for each in job.needs)
             new = job._replace(args=args.get(job.id, job.args), needs=needs)
             if new.request and new != job:
-                own = Policy(**{name: getattr(job.policy, name) for name in (*OWN, "app")})
+                own = Policy(**{name: getattr(job.policy, name) for name in (*OWN, "implied", "app")})
                 new = new._replace(request=hashes.with_members(request_of(new, own), new))
             done[job.id] = new
         return done[job.id]
