@@ -20,6 +20,7 @@ CACHES = (
     zones.zone,
     zones._periods,
     ticks._next_of_rule,
+    ticks._met,
     rules._rules,
     planning._ticks,
 )

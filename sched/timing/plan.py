@@ -71,9 +71,9 @@ def new_run(schedule: Schedule, at: datetime, missed: int | None, *, catchup: bo
     """Describes the run of a tick. `missed` is the number of ticks that were skipped since the previous run."""
     if schedule.calendar is None:
         return NewRun(at, catchup, missed)
-    return NewRun(
-        at, catchup, sum_missed(missed, len(nominal_times(schedule, at)) - 1), nominal_of(schedule, at).date()
-    )
+    first, *others = nominal_times(schedule, at)
+    nominal = nominal_of(schedule, at) if others else first
+    return NewRun(at, catchup, sum_missed(missed, len(others)), nominal.date())
 
 
 @dataclass(frozen=True, slots=True)

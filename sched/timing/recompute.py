@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from rota.sched.timing.plan import due_time
 from rota.sched.timing.ticks import next_tick, nominal_times, previous, recomputed, ticks_after
-from rota.sched.timing.zones import period, zone_source
+from rota.sched.timing.zones import period, zone, zone_source
 lazy from rota.sched.timing.calendars import Calendar
 lazy from rota.sched.timing.schedule import Schedule
 
@@ -54,11 +54,13 @@ def zone_mark(schedule: Schedule, tick: datetime) -> str | None:
 
 
 def kept_from(schedule: Schedule, tick: datetime, mark: str | None) -> date | None:
-    """Returns the date before the roll of a stored tick that a change of its calendar has left on a closed day. Otherwise None."""
+    """Returns the date before the roll of a stored tick that a change of its calendar has left in its place. Otherwise None."""
     if not schedule.rolls or not (pending := _Mark.read(mark).pending):
         return None
-    day, named = nominal_times(schedule, tick)[0].date(), datetime.fromisoformat(pending).date()
-    return named if named != day and next_tick(schedule, tick - timedelta.resolution, tick) != tick else None
+    named = datetime.fromisoformat(pending).date()
+    if named == tick.astimezone(zone(schedule.tz)).date() or named == nominal_times(schedule, tick)[0].date():
+        return None
+    return None if next_tick(schedule, tick - timedelta.resolution, tick) == tick else named
 
 
 def by_current_rules(schedule: Schedule, tick: datetime, mark: str | None, now: datetime) -> datetime | None:

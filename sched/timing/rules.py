@@ -6,13 +6,16 @@ from typing import NamedTuple
 
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.business_days import BusinessDay, Rolled
-from rota.sched.timing.cron import parse
+from rota.sched.timing.cron import Cron, parse
 from rota.sched.timing.times import SECOND, Between, Days, Expressions, Months, Times, Without
 from rota.sched.timing.zones import zone
 lazy from rota.sched.timing.calendars import Calendar
-lazy from rota.sched.timing.policies import DstGap, DstOverlap
+lazy from rota.sched.timing.policies import DstGap, DstOverlap, Roll
 lazy from rota.sched.timing.rrule import recurrence
 lazy from rota.sched.timing.schedule import Schedule
+
+_MARGIN = 3
+"""The days by which a local date can differ from that in UTC, with the day that a search near a clock change looks back."""
 
 
 class Rule(NamedTuple):
@@ -43,58 +46,98 @@ class Rules(NamedTuple):
     parts: tuple[Rule, ...]
 
 
-def rules_of(schedule: Schedule) -> Rules:
-    """Raises UsageError if the schedule is not bound to its calendar."""
-    return _rules(schedule, schedule.days)
+class _Fields(NamedTuple):
+    """The fields of a schedule that its rules depend on. Schedules that differ only in others share their rules and ticks.
+
+    origin: the start or the anchor of an interval or a recurrence rule.
+    waits: whether the origin is no tick.
+    first, last: the bounds of the times before a roll.
+    """
+
+    expressions: tuple[str, ...]
+    every: float | None
+    months: int | None
+    rrule: str | None
+    origin: datetime | None
+    waits: bool
+    tz: str
+    dst_gap: DstGap
+    dst_overlap: DstOverlap
+    exclude: tuple[str, ...]
+    calendar: Calendar | None
+    roll: Roll | None
+    business_day: int | None
+    first: datetime | None
+    last: datetime | None
 
 
-@lru_cache(maxsize=32_768)
-def _rules(schedule: Schedule, calendar: Calendar | None) -> Rules:
-    if schedule.calendar is not None and calendar is None:
+def rules_of(schedule: Schedule, since: datetime) -> Rules:
+    """Returns the rules for the ticks from about this instant on. Raises UsageError if the schedule is not bound to its calendar."""
+    if schedule.calendar is not None and schedule.days is None:
         raise UsageError(
             f"calendar {schedule.calendar!r} is no code of a country, region or exchange, so only a store can know it: "
             "use client.next_ticks for a stored schedule, or give the calendar itself, which app.calendar returns"
         )
+    origin = None if schedule.cron else schedule.start or schedule.anchored(since).anchor
+    first, last = (schedule.start, schedule.end) if schedule.rolls else (None, None)
+    if first is not None and (origin or first.date() < _left_behind(schedule.days, schedule.exclude, since.date())):
+        first = None
+    when = (
+        schedule.expressions,
+        schedule.every,
+        schedule.months,
+        schedule.rrule,
+        origin,
+        origin != schedule.start and bool(origin),
+    )
+    days = schedule.exclude, schedule.days, schedule.roll, schedule.business_day, first, last
+    return _rules(_Fields(*when, schedule.tz, schedule.dst_gap, schedule.dst_overlap, *days))
 
+
+@lru_cache(maxsize=1024)
+def _left_behind(calendar: Calendar, exclude: tuple[str, ...], today: date) -> date:
+    """A start before this date no longer matters, because an open day lies between: no earlier time can roll past that."""
+    days = (today - timedelta(days=back) for back in range(_MARGIN, 30))
+    found = next((day for day in days if calendar.is_open(day) and day.isoformat() not in exclude), None)
+    return date.min if found is None else found - timedelta(days=_MARGIN)
+
+
+@lru_cache(maxsize=32_768)
+def _rules(fields: _Fields) -> Rules:
     def rule(times: Times, *, fixed: bool = True, with_seconds: bool = True) -> Rule:
-        times = _on_its_days(times, schedule, calendar)
-        return Rule(times, fixed, with_seconds, schedule.tz, schedule.dst_gap, schedule.dst_overlap)
+        until = getattr(times, "until", None) if fields.roll in {None, "skip"} else None
+        return Rule(
+            _on_its_days(times, fields), fixed, with_seconds, fields.tz, fields.dst_gap, fields.dst_overlap, until
+        )
 
-    if schedule.cron is None:
-        times = _from_origin(schedule)
-        whole = rule(times)._replace(until=None if schedule.rolls else getattr(times, "until", None))
-        return Rules(whole, (whole,))
-    crons = tuple(map(parse, schedule.expressions))
-    groups = [crons, *(tuple(each for each in crons if each.fixed == fixed) for fixed in (True, False))]
-    whole, *parts = (
-        rule(Expressions(group), fixed=all(each.fixed for each in group), with_seconds=any(each.with_seconds for each in group))
-        for group in groups
-        if group
-    )  # fmt: skip
-    return Rules(whole, tuple(parts))
+    def of(group: tuple[Cron, ...]) -> Rule:
+        fixed, with_seconds = all(each.fixed for each in group), any(each.with_seconds for each in group)
+        return rule(Expressions(group), fixed=fixed, with_seconds=with_seconds)
+
+    crons = tuple(map(parse, fields.expressions))
+    whole = of(crons) if fields.origin is None else rule(_from_origin(fields, _wall(fields.origin, fields.tz)))
+    groups = [tuple(each for each in crons if each.fixed == fixed) for fixed in (True, False)]
+    return Rules(whole, tuple(map(of, groups)) if all(groups) else (whole,))
 
 
-def _from_origin(schedule: Schedule) -> Times:
+def _from_origin(fields: _Fields, origin: datetime) -> Times:
     """The times of an interval or a recurrence rule. An interval without a start first waits for one interval."""
-    begin = schedule.start or schedule.anchor
-    assert begin is not None
-    origin = _wall(begin, schedule.tz)
-    if schedule.rrule is not None:
-        return recurrence(schedule.rrule, origin, schedule.tz)
-    times = Months(origin, schedule.months) if schedule.months else Days(origin, timedelta(seconds=schedule.every or 0))
-    return times if schedule.start else Between(times, origin + SECOND, None)
+    if fields.rrule is not None:
+        return recurrence(fields.rrule, origin, fields.tz)
+    times = Months(origin, fields.months) if fields.months else Days(origin, timedelta(seconds=fields.every or 0))
+    return Between(times, origin + SECOND, None) if fields.waits else times
 
 
-def _on_its_days(times: Times, schedule: Schedule, calendar: Calendar | None) -> Times:
-    without = frozenset(map(date.fromisoformat, schedule.exclude))
-    if calendar is not None and schedule.business_day is not None:
-        times = BusinessDay(times, calendar, schedule.business_day)
+def _on_its_days(times: Times, fields: _Fields) -> Times:
+    calendar, without = fields.calendar, frozenset(map(date.fromisoformat, fields.exclude))
+    if calendar is not None and fields.business_day is not None:
+        times = BusinessDay(times, calendar, fields.business_day)
     if without:
         times = Without(times, without)
-    if schedule.rolls and (schedule.start or schedule.end):
-        last = schedule.end and _wall(schedule.end.replace(microsecond=0), schedule.tz)
-        times = Between(times, schedule.start and _wall(schedule.start, schedule.tz), last)
-    return times if calendar is None or schedule.roll is None else Rolled(times, calendar, schedule.roll, without)
+    if fields.first or fields.last:
+        last = fields.last and _wall(fields.last.replace(microsecond=0), fields.tz)
+        times = Between(times, fields.first and _wall(fields.first, fields.tz), last)
+    return times if calendar is None or fields.roll is None else Rolled(times, calendar, fields.roll, without)
 
 
 def _wall(instant: datetime, tz: str) -> datetime:

@@ -267,10 +267,13 @@ class Schedule:
         """Creates a schedule from the form that `to_json` returns. Raises UsageError if it is invalid."""
         if not isinstance(value, dict):
             raise UsageError(f"a schedule is {quoted(value)}: give an object with cron or every")
-        names = [f.name for f in fields(cls) if f.compare]
-        if unknown := set(value) - set(names):
-            raise UsageError(f"a schedule has no field {min(unknown)!r}: use {', '.join(names)}")
+        if unknown := value.keys() - _DEFAULTS:
+            raise UsageError(f"a schedule has no field {min(unknown)!r}: use {', '.join(_DEFAULTS)}")
         return cls(**value)
+
+
+_DEFAULTS = {each.name: each.default for each in fields(Schedule) if each.compare}
+"""The fields that a store keeps."""
 
 
 def in_local_time(schedule: Schedule, start: object = None) -> Schedule:

@@ -24,6 +24,7 @@ from rota.sched.timing.cron import YEARS
 from rota.sched.timing.rules import Rule, rules_of
 from rota.sched.timing.zones import Period, both_folds, changes, instant_of, period, zone
 lazy from rota.sched.timing.schedule import Schedule
+lazy from rota.sched.timing.times import Times
 
 MOST_TICKS = 1_000
 """The most ticks that a user can ask for at once."""
@@ -56,7 +57,7 @@ def _next(schedule: Schedule, after: datetime, anchor: datetime) -> datetime | N
         if schedule.local:
             return _next_local(schedule, step, after, anchor)
         return anchor + ((after - anchor) // step + 1) * step
-    parts, after = rules_of(schedule.anchored(anchor)).parts, after.astimezone(UTC).replace(microsecond=0)
+    parts, after = rules_of(schedule.anchored(anchor), after).parts, after.astimezone(UTC).replace(microsecond=0)
     if len(parts) == 1:
         return _next_of_rule(parts[0], after)
     return min(filter(None, (_next_of_rule(rule, after) for rule in parts)), default=None)
@@ -140,7 +141,7 @@ def recomputed(schedule: Schedule, cursor: datetime, offset: timedelta | None, n
             return cursor
         moved = instant_of(_wall(cursor, offset), schedule.tz)
         return next_tick(schedule, moved - _NEAR / 2, moved) or cursor
-    rule = rules_of(schedule.anchored(cursor)).whole
+    rule = rules_of(schedule, cursor).whole
     if same_offset and next_tick(schedule, cursor - timedelta.resolution, cursor) == cursor:
         return cursor
     if offset is None or not rule.fixed:
@@ -223,7 +224,7 @@ def fire_at(schedule: Schedule, at: datetime) -> Fire:
     wall = named = local.replace(tzinfo=None)
     near = changes(schedule.tz, at - _NEAR, at + _NEAR)
     if near and (schedule.every is None or schedule.by_dates):
-        named = _before_gap(rules_of(schedule.anchored(at)).whole, at, wall)
+        named = _before_gap(rules_of(schedule, at).whole, at, wall)
     how = "shifted by" if schedule.dst_gap == "shift" else "right after"
     clock = _note(near, at) if named == wall else f"{how} a clock change that skipped {named:%H:%M}"
     nominal = datetime.combine(nominal_of(schedule, at), named.time()) if schedule.rolls else named
@@ -232,12 +233,13 @@ def fire_at(schedule: Schedule, at: datetime) -> Fire:
 
 def nominal_times(schedule: Schedule, tick: datetime) -> list[datetime]:
     """Returns the local times that the schedule's calendar has rolled into this tick, in order. The tick's own can be among them."""
-    wall = tick.astimezone(zone(schedule.tz)).replace(tzinfo=None, microsecond=0, fold=0)
-    times = rules_of(schedule.anchored(tick)).whole.times if schedule.rolls else None
-    return (_met(times, wall) if isinstance(times, Rolled) else None) or [wall]
+    return _met(rules_of(schedule, tick).whole.times if schedule.rolls else None, schedule.tz, tick)
 
 
-_met = lru_cache(maxsize=32_768)(Rolled.nominal)
+@lru_cache(maxsize=32_768)
+def _met(times: Times | None, tz: str, tick: datetime) -> list[datetime]:
+    wall = tick.astimezone(zone(tz)).replace(tzinfo=None, microsecond=0, fold=0)
+    return (times.nominal(wall) if isinstance(times, Rolled) else None) or [wall]
 
 
 def nominal_of(schedule: Schedule, tick: datetime) -> datetime:
