@@ -269,6 +269,7 @@ VALUES = (
     rota.BatchMember,
     rota.DeadRun,
     rota.CancelledRun,
+    rota.LateRun,
     Edited,
     PauseResult,
     Triggered,

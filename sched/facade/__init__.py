@@ -63,6 +63,7 @@ lazy from rota.sched.model.edits import Triggered as Triggered
 lazy from rota.sched.model.erase import Erased as Erased
 lazy from rota.sched.model.job import Call as Call
 lazy from rota.sched.model.job import JobRef as JobRef
+lazy from rota.sched.model.late import LateRun as LateRun
 lazy from rota.sched.model.limits import Breaker as Breaker
 lazy from rota.sched.model.limits import Each as Each
 lazy from rota.sched.model.limits import Limit as Limit
