@@ -55,7 +55,7 @@ def read_duration(text: str) -> float:
     if not rest or len(rest) > 200:
         raise ValueError(EXAMPLES)
     if re.search("[0-9] ?M(?![A-Za-z])", written) and not re.search("[0-9] ?[hs]|^p.*t", written.lower()):
-        raise ValueError("M can mean minutes or months: write 'min' for minutes, and give months as days")
+        raise ValueError("M can mean minutes or months: write 'min' for minutes, or 'mo' for the months of a schedule")
     if clock := _CLOCK.search(rest):
         hours, minutes, seconds = clock.groups()
         rest = f"{rest[: clock.start()]} {hours}h{minutes}m{seconds}s".lstrip()

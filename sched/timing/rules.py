@@ -75,7 +75,7 @@ def rules_of(schedule: Schedule, since: datetime) -> Rules:
     """Returns the rules for the ticks from about this instant on. Raises UsageError if the schedule is not bound to its calendar."""
     if schedule.calendar is not None and schedule.days is None:
         raise UsageError(
-            f"calendar {schedule.calendar!r} is no code of a country, region or exchange, so only a store can know it: "
+            f"calendar {schedule.calendar!r} is no code, which is in capitals like 'DE-BE', so only a store can know it: "
             "use client.next_ticks for a stored schedule, or give the calendar itself, which app.calendar returns"
         )
     origin = None if schedule.cron else schedule.start or schedule.anchored(since).anchor

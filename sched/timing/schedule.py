@@ -16,9 +16,10 @@ from rota.sched.timing.arguments import LONGEST, chooses_days, cron_texts, exclu
 from rota.sched.timing.calendars import Calendar, is_code, of_code
 from rota.sched.timing.policies import MISFIRE, DstGap, DstOverlap, Overlap, Roll, misfires, warn_about
 from rota.sched.timing.zones import instant_in, instant_of, zone, zone_names
-lazy from rota.sched.timing.rrule import read
+lazy from rota.sched.timing.rrule import check, read
 lazy from rota.sched.timing.ticks import check_tick_count, first_ticks
 
+_ANY_START = datetime(2000, 1, 1, 12, tzinfo=UTC)
 KINDS = ("cron", "every", "months", "rrule")
 """The fields that say when a schedule fires. It has exactly one of them."""
 
@@ -257,10 +258,7 @@ class Schedule:
 
     def to_json(self) -> dict[str, Any]:
         """Returns the fields that differ from their defaults. The store keeps this form, and `from_json` reads it."""
-        given = {
-            f.name: getattr(self, f.name) for f in fields(self) if f.compare and getattr(self, f.name) != f.default
-        }
-        return {name: _plain(value) for name, value in given.items()}
+        return {name: _plain(value) for name, default in _DEFAULTS.items() if (value := getattr(self, name)) != default}
 
     @classmethod
     def from_json(cls, value: dict[str, Any]) -> Schedule:
@@ -304,6 +302,9 @@ def _requested(value: dict[str, Any]) -> Schedule:
         value = {**value, "tz": _zone_of(value.get("start"))}
     schedule = Schedule.from_json({**value, "exclude": []} if given_empty else value)
     warn_about(schedule.catchup_limit)
+    if schedule.rrule is not None:
+        start = schedule.start or _ANY_START
+        check(schedule.rrule, start.astimezone(zone(schedule.tz)).replace(tzinfo=None), schedule.tz)
     return schedule if schedule.local else in_local_time(schedule, None if "tz" in value else value.get("start"))
 
 

@@ -11,7 +11,7 @@ import holidays
 import numpy as np
 import pytest
 from dateutil.relativedelta import relativedelta
-from rota import Calendar, Schedule, UsageError, cron, every
+from rota import Calendar, Schedule, UsageError, cron, every, rrule
 from rota.sched.model.planning import Due, TickPlan
 from rota.sched.timing.edit import Place, amend
 from rota.sched.timing.plan import new_run
@@ -167,6 +167,7 @@ def test_a_preview_names_the_holiday():
         (lambda: cron("0 9 * * *", calendar="DE-XX", roll="next"), "DE-XX"),
         (lambda: every("1h", calendar="US", roll="skip"), "calendar needs an interval of whole days"),
         (lambda: every("0mo"), "every is 0 months"),
+        (lambda: rrule("FREQ=YEARLY;BYMONTH=2;BYMONTHDAY=30"), "never fires, because no time"),
         (lambda: cron([]), "cron has 0 expressions"),
         (lambda: cron("0 9 * * *", calendar="works", roll="skip").next_ticks(1), "only a store can know it"),
         (lambda: first_tick(cron("0 9 * * sun", calendar="US", roll="skip"), utc("2030-01-01")), "never fires"),
