@@ -10,7 +10,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.broker.work import Work
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.scheduler.dispatch import TRICKLE
-from rota.sched.scheduler.simulated import DEFAULTS
+from rota.sched.scheduler.simulated import DEFAULTS, SimulatedScheduler
 from rota.sched.store.values import NewMember
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
@@ -33,27 +33,31 @@ class Trusted:
 class Backlog:
     """Puts the runs of a sandbox in the order in which a busy worker would start them.
 
-    claim: returns some runs that a scheduler publishes.
     earlier: returns the first published run of a queue, up to a tick, that may begin ahead of its message (`inbox/earlier_runs.py`).
+        Without a tick, it returns the most urgent run.
     """
 
     def __init__(
         self,
         weights: Mapping[str, int],
-        claim: Callable[[], Sequence[Dispatch]],
-        earlier: Callable[[str, str], Sequence[Dispatch]],
+        scheduler: SimulatedScheduler,
+        earlier: Callable[[str, str | None], Sequence[Dispatch]],
     ) -> None:
-        self._weights, self._strides, self._claim, self._ask = dict(weights), Strides(weights), claim, earlier
+        self._weights, self._strides, self._ask = dict(weights), Strides(weights), earlier
+        self._claim, self._has_urgent = scheduler.claim, scheduler.has_urgent
         self._waiting: defaultdict[str, deque[Dispatch]] = defaultdict(deque)
         """The runs by queue. Without weights, all runs wait in one line."""
         self._earlier: dict[str, Sequence[Dispatch]] = {}
         self._overtaken: set[str] = set()
         """The queues in which no plain run has begun since a run with limits or an order key has."""
         self._freed = False
+        self._unsearched: dict[str, None] = {}
+        """The queues that may have a published urgent run."""
+        self._urgent_was_last = False
 
     def next(self) -> Dispatch | None:
         """Returns the run that begins next, or None if none is due."""
-        if self._weights or not any(self._waiting.values()):
+        if self._weights or not any(self._waiting.values()) or self._has_urgent():
             self._fill()
         if self._weights:
             self._deal_new_queues()
@@ -62,6 +66,8 @@ class Backlog:
             turns = [""]
         if not (line := self._waiting[turns[0]] if turns else None):
             return None
+        if len(line) > 1 and (urgent := self._urgent(turns[0])):
+            return urgent
         if len(line) >= TRICKLE and (queue := line[0].queue) not in self._overtaken:
             if self._freed:
                 self._fill()
@@ -71,6 +77,16 @@ class Backlog:
                 if run.scheduled_for <= line[0].scheduled_for:
                     return run
         return line.popleft()
+
+    def _urgent(self, queue: str) -> Dispatch | None:
+        """The most urgent run of a queue, or with "" of any. Every second start goes to the other runs."""
+        found = []
+        for name in () if self._urgent_was_last else [name for name in self._unsearched if queue in {name, ""}]:
+            if found := [*self._ask(name, None)]:
+                break
+            del self._unsearched[name]
+        self._urgent_was_last = bool(found)
+        return found[0] if found else None
 
     def begun(self, queue: str, run: Begun | None) -> None:
         """Notes that the result of `next` has begun, or with None, that the store has refused it."""
@@ -85,6 +101,7 @@ class Backlog:
         self._freed = False
         while dispatches := self._claim():
             self._earlier.clear()
+            self._unsearched |= dict.fromkeys(dispatch.queue for dispatch in dispatches)
             for dispatch in dispatches:
                 self._waiting[dispatch.queue if self._weights else ""].append(dispatch)
             if not self._weights and len(self._waiting[""]) < TRICKLE:
@@ -135,7 +152,7 @@ class SimulatedWorker:
         """Removes this worker from the store. A scheduler later takes back the runs whose attempts have not ended."""
         self._run(self._store.leave(self.member))
 
-    def earlier_run(self, queue: str, until: str) -> list[Dispatch]:
+    def earlier_run(self, queue: str, until: str | None) -> list[Dispatch]:
         return self._run(self._store.earlier_runs(queue, until, self.app.handlers, 1))
 
     def begin(self, message: Dispatch) -> Attempt | Standing:

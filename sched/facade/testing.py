@@ -232,7 +232,7 @@ class Sandbox:
         """The attempts that wait to share a call. The call begins once it is full, or no further job is due."""
         self._early: set[RunKey] = set()
         """The clean-ups that wait for other jobs."""
-        self._backlog = Backlog(app.weights, self._duties.claim, lambda *which: self._worker.earlier_run(*which))  # noqa: PLW0108 - the worker can be replaced
+        self._backlog = Backlog(app.weights, self._duties, lambda *which: self._worker.earlier_run(*which))  # noqa: PLW0108 - the worker can be replaced
         self._hooks = AsyncExitStack()
         self._in_hooks = copy_context()
         self._hooks.enter_context(temporary_key())

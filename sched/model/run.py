@@ -38,6 +38,7 @@ from rota.sched.model.limits.gates import JOB, only_alone
 from rota.sched.model.lost_messages import is_passed, queued_at
 from rota.sched.model.policy import from_columns
 from rota.sched.model.states import DRAINING, STATES, Outcome, State, is_idle, is_pending, lose
+from rota.sched.model.urgent import priority_of
 from rota.sched.model.waits import WaitsFor
 lazy from rota.sched.model.limits import StoredLimit
 lazy from rota.sched.model.steps import Step
@@ -431,7 +432,10 @@ class Run(NamedTuple):
         """For a running run: its queue has delivered the messages that were published up to this time.
 
         A run with limits or an order key can begin ahead of its message, but only once the queue has reached its tick.
+        An urgent run can begin at any time, so it proves nothing.
         """
+        if priority_of(self.policy):
+            return ""
         return min(self.sent, self.scheduled_for) if self.limits or self.order_key else self.sent
 
     def published_again(self, why: Literal["adopt", "missing", "given up"], now: str) -> Run:

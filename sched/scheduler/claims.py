@@ -2,7 +2,8 @@
 
 1. If an order key has changed, the next job of that key becomes due.
 2. If it is time, a *poll* finds out what is due now, and when something is due next.
-3. The scheduler takes due jobs, and then *ready* runs, which need a new message.
+3. The scheduler takes due jobs, and then *ready* runs, which need a new message. Under a backlog, urgent ones come
+   first, and get up to half of the claim.
 4. It works out how long it may sleep, and whether it has to call `fire` first.
 
 Each statement commits on its own. pacing.py has the timers, lanes.py the watermarks, and the store the statements
@@ -23,11 +24,13 @@ from typing import Any, cast
 
 from rota.sched.base.ids import partition_of
 from rota.sched.model.limits.groups import gates_in
+from rota.sched.model.urgent import shares
 from rota.sched.scheduler import pacing
 from rota.sched.scheduler.pacing import SchedulerState
 from rota.sched.store.common.limits.declarations import catch_up
 from rota.sched.store.common.limits.find_turns import BUSY_SCAN_PAUSE, SCAN_PAUSE, free_room
-from rota.sched.store.lane_store import Hint, Lane, LaneStore, Most, Poll, Taken, Walk, share
+from rota.sched.store.common.urgent import due_lanes
+from rota.sched.store.lane_store import Advanced, Hint, Lane, LaneStore, Most, Poll, Taken, Walk, share
 from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.sched.store.values import Claimed, Fired
 lazy from rota.sched.model.attempts import Dispatch
@@ -46,7 +49,8 @@ def scheduling_of(store: Store) -> Scheduling:
 def watermarks(scheduling: Scheduling, member: int) -> dict[str, Any]:
     """The figures of a heartbeat that tell the status from which time to read each queue. Any thread may call this."""
     me = scheduling.schedulers.get(member) if isinstance(scheduling, Pacer) else None
-    return {"seen": lows} if me and (lows := me.due.lowest) else {}
+    lows = {queue: low for queue, low in me.due.lowest.items() if queue not in me.urgent.crowded} if me else {}
+    return {"seen": lows} if lows else {}
 
 
 class Pacer:
@@ -71,7 +75,10 @@ class Pacer:
     def fire(self, member: int, limit: int) -> Steps[Fired]:
         store, me = self._store, self.scheduler(member)
         admitted = (yield from _admit(store, me, limit)) if me.held.any else []
-        fired = (yield from _advance(store, me, limit)) if me.ticks.due else Fired([], [], 0, 0)
+        if me.urgent.ticks:  # other schedules that are due follow in the next round
+            fired = yield from _advance_urgent(store, me)
+        else:
+            fired = (yield from _advance(store, me, limit)) if me.ticks.due else Fired([], [], 0, 0)
         return replace(fired, dispatches=sorted([*admitted, *fired.dispatches]))
 
     async def listen(self, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
@@ -91,7 +98,9 @@ def _claim(store: LaneStore, me: SchedulerState, closed: Collection[str], limit:
     if me.any_note or (me.any_line and not asleep):
         yield from _give_turns(store, me, closed)
     poll = (yield from _poll(store, me, closed, deaf=not store.listening)) if me.decide_to_poll() else None
-    moved = (yield from _walk(store, me, me.due, limit)) if limit else 0
+    moved = (yield from _take_urgent(store, me, (limit + 1) // 2)) if limit and time.monotonic() >= me.urgent_at else 0
+    if len(me.taken) < limit:
+        moved += yield from _walk(store, me, me.due, limit - len(me.taken))
     if len(me.taken) < limit:
         moved += yield from _walk(store, me, me.ready, limit - len(me.taken))
     if poll and poll.due:
@@ -179,7 +188,7 @@ def _walk(store: LaneStore, me: SchedulerState, book: LaneBook, limit: int, room
     if not (sought or hot or cold):
         return 0
     walk = book.walk(only={*book.of_queues(sought), *hot}.difference(cold), first=cold)
-    most = Most(limit, per_lane=max(16, limit // 8))
+    most = Most(limit, per_lane=max(16, limit // 8), crowded=me.urgent.crowded)
     try:
         taken = yield from (
             _take_jobs(store, me, walk, most, roomy) if book is me.due else store.take_ready(me.member, walk, most)
@@ -191,7 +200,6 @@ def _walk(store: LaneStore, me: SchedulerState, book: LaneBook, limit: int, room
     found = [((partition_of(run.job_id), run.queue), due_at) for run, due_at in runs]
     left = book.walked(walk, found, taken.now, len(runs) if taken.full else limit, most.per_lane)
     book.sought.update(sought.intersection(queue for _, queue in left))
-    me.taken += [run for run, _ in runs if run.dispatch]
     if cold:  # the claim's other work counts by its share of the lanes and rows
         part = len(cold) / (len(walk.parts) + pacing.LANES_A_JOB * len(runs))
         me.load.rest_cold(began, probed - began + (time.monotonic() - probed) * part)
@@ -199,11 +207,32 @@ def _walk(store: LaneStore, me: SchedulerState, book: LaneBook, limit: int, room
         me.load.hot_until |= dict.fromkeys({run.queue for run, _ in runs}, time.monotonic() + pacing.HOT_SECONDS)
         me.held.claimed = len(runs)
         me.held.limits = {name for gates in taken.gates for name, _ in gates_in(gates)}
+    return _keep(me, taken)
+
+
+def _keep(me: SchedulerState, taken: Taken) -> int:
+    """Notes the runs that a statement has taken. Returns their number."""
+    me.taken += [run for run, _ in taken.runs if run.dispatch]
     me.held.any_limit = taken.any_limit
     if taken.held:
         me.held.any, me.held.at = True, 0.0
         me.held.bookmarks.note(taken.held)
-    return len(runs)
+    return len(taken.runs)
+
+
+def _take_urgent(store: LaneStore, me: SchedulerState, most: int) -> Steps[int]:
+    """Takes urgent jobs and ready runs, also in closed queues, and finds urgent schedules. Returns the number of runs."""
+    began, due, moved = time.monotonic(), (yield from due_lanes(store)), 0
+    for kind in ("jobs", "ready"):
+        if rooms := shares(due[kind], most - moved):
+            moved += _keep(me, (yield from store.take_urgent(me.member, rooms, ready=kind == "ready")))
+    crowded = {lane.queue for lane in due["jobs"]}
+    for queue in {*me.urgent.crowded} - crowded:  # claims may have passed a job that has come since the look
+        me.seek(me.due, None, queue)
+    me.urgent.crowded, me.urgent.ticks = crowded, shares(due["ticks"], most)
+    pause = pacing.CROWDED_SECONDS if any(due.values()) else pacing.URGENT_SECONDS
+    me.urgent.at = 0.0 if moved >= most else began + max(pause, (time.monotonic() - began) / pacing.COLD_SHARE * (not moved))
+    return moved
 
 
 def _take_jobs(store: LaneStore, me: SchedulerState, walk: Walk, most: Most, roomy: Collection[str]) -> Steps[Taken]:
@@ -241,10 +270,21 @@ def _advance(store: LaneStore, me: SchedulerState, limit: int) -> Steps[Fired]:
     done = yield from store.advance_schedules(me.member, me.parts, walk, limit, any_free=me.ticks.any_free)
     # Update the state last: after a deadlock, everything above runs again.
     me.schedules.walked(walk, done.due or [], done.now, limit, limit)
-    # The held ticks may be able to start at once. So may a backfilled run that has waited for a tick which is now skipped.
-    if done.any_held or (me.ticks.any_free and done.fired.skipped):
-        me.held.any, me.held.at = True, 0.0
+    _note_held(me, done)
     me.ticks.any_free, me.polls.at = False, 0.0
     if done.due is None and me.ticks.at <= time.monotonic():  # other sessions have locked all due rows
         me.polls.at = me.ticks.at = time.monotonic() + pacing.POLL_SECONDS
     return done.fired
+
+
+def _advance_urgent(store: LaneStore, me: SchedulerState) -> Steps[Fired]:
+    done = yield from store.advance_urgent(me.member, me.urgent.ticks)
+    _note_held(me, done)
+    me.urgent.ticks, me.polls.at = {}, 0.0
+    return done.fired
+
+
+def _note_held(me: SchedulerState, done: Advanced) -> None:
+    """The held ticks may be able to start at once. So may a backfilled run that has waited for a tick which is now skipped."""
+    if done.any_held or (me.ticks.any_free and done.fired.skipped):
+        me.held.any, me.held.at = True, 0.0

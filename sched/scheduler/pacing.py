@@ -23,6 +23,7 @@ from rota.sched.store.common.limits.find_turns import Bookmarks
 from rota.sched.store.lane_store import START, Hint, Lane, Poll
 from rota.sched.store.protocol import MAX_PAUSE
 lazy from rota.sched.model.attempts import Dispatch
+lazy from rota.sched.model.urgent import Rooms
 
 POLL_SECONDS, POLL_SHARE = 1.0, 0.05
 """The usual time between polls. With thousands of lanes, polls may take up to a twentieth of the scheduler's time."""
@@ -67,6 +68,8 @@ TIGHT_SECONDS = 0.25
 
 If no limit had that much room, claims skip the check for this many seconds.
 """
+URGENT_SECONDS, CROWDED_SECONDS = 0.2, 0.05
+"""A scheduler with a backlog looks for urgent jobs this often, and more often while some wait for room in their lanes."""
 
 
 @dataclass
@@ -208,6 +211,18 @@ class Ticks:
 
 
 @dataclass
+class Urgent:
+    """When a scheduler looks for urgent jobs (`sched/model/urgent.py`). Without a backlog, claims take them like any others."""
+
+    at: float = 0.0
+    crowded: Collection[str] = ()
+    """The queues in which the last look has found urgent jobs. Other claims leave these jobs out."""
+    ticks: Rooms = field(default_factory=dict)
+    """The lanes in which the last look has found due schedules."""
+    any_closed: bool = False
+
+
+@dataclass
 class SchedulerState:
     """What a scheduler remembers between claims."""
 
@@ -223,6 +238,7 @@ class SchedulerState:
     load: Load = field(default_factory=Load)
     held: Held = field(default_factory=Held)
     ticks: Ticks = field(default_factory=Ticks)
+    urgent: Urgent = field(default_factory=Urgent)
     any_line: bool = False
     any_note: bool = False
     """Whether an order key is in use, and whether the next job of one may have to become due."""
@@ -253,7 +269,7 @@ class SchedulerState:
 
         Something that was due at `at` has just been committed.
         """
-        self.polls.at = self.held.at = 0.0
+        self.polls.at = self.held.at = self.urgent.at = 0.0
         for book in (self.due, self.ready, self.schedules):
             book.lower(at)
 
@@ -291,7 +307,7 @@ class SchedulerState:
                     return False
                 self.held.at = 0.0
             case "anything":
-                self.polls.at = self.held.at = 0.0
+                self.polls.at = self.held.at = self.urgent.at = 0.0
                 if hint.since:
                     self.lower(hint.since)
             case "commit":  # poll the hot queues, and all queues as often as the scheduler can afford
@@ -309,6 +325,7 @@ class SchedulerState:
 
     def before_claim(self, closed: Collection[str]) -> None:
         """Makes the claim poll if it has new lanes, or no known cause."""
+        self.urgent.any_closed = bool(closed)
         if self.set_lanes(closed) or time.monotonic() < self.expected_at:
             self.polls.at = 0.0
         self.expected_at = math.inf
@@ -331,15 +348,20 @@ class SchedulerState:
         return {*self.due.queues}.difference(self.load.hot()) if due else ()
 
     @property
+    def urgent_at(self) -> float:
+        """When a claim looks for urgent jobs. Never, while there is no backlog that they would have to pass."""
+        return self.urgent.at if self.load.awake or self.urgent.any_closed or self.urgent.crowded else math.inf
+
+    @property
     def firing(self) -> bool:
         """Whether schedules are due or held runs may start."""
-        return self.ticks.due or time.monotonic() >= self.held.next_at
+        return self.ticks.due or bool(self.urgent.ticks) or time.monotonic() >= self.held.next_at
 
     @property
     def may_find_room(self) -> bool:
         """Whether the next claim is likely to take jobs with limits that have room, and has nothing else to do."""
         free = self.load.awake and self.polls.asleep is False and not (self.ready.sought or self.any_note)
-        return free and bool(self.held.limits) and self.held.tight_until <= time.monotonic() < self.polls.next_at
+        return free and bool(self.held.limits) and self.held.tight_until <= time.monotonic() < min(self.polls.next_at, self.urgent_at)
 
     @property
     def leads(self) -> bool:
@@ -389,6 +411,7 @@ class SchedulerState:
         elif self.load.awake:
             wait = 0.0 if runs else SPIN_SECONDS
         else:
-            wait = max(HEAD_START * self.polls.put_off, min(self.polls.next_at, self.ticks.at, self.held.next_at) - now)
+            next_at = min(self.polls.next_at, self.ticks.at, self.held.next_at, self.urgent_at)
+            wait = max(HEAD_START * self.polls.put_off, next_at - now)
         self.expected_at = min(self.expected_at, now + wait - 0.002)  # a timer can be a little early
         return wait

@@ -8,10 +8,11 @@ from rota.sched.member.settings import Settings
 from rota.sched.scheduler import left_signals
 from rota.sched.scheduler.claims import scheduling_of, watermarks
 from rota.sched.store.common.needs.waiters import settle_all
+from rota.sched.store.common.urgent import due_lanes
+from rota.sched.store.transaction import Transaction, transaction
 from rota.sched.store.values import NewMember
 lazy from rota.sched.client.client import Client
 lazy from rota.sched.model.attempts import Dispatch
-lazy from rota.sched.store.transaction import Transaction
 
 BATCH = 500
 """The most runs of one claim."""
@@ -60,6 +61,10 @@ class SimulatedScheduler:
                 found += self._run(self.scheduling.fire(self.member, BATCH)).dispatches
             if found or (claimed.wait and not (self._settle_waiters() or self._pass_signals_on())):
                 return found
+
+    def has_urgent(self) -> bool:
+        """Whether a claim would find an urgent job."""
+        return bool(self._run(transaction(reads=True)(due_lanes)(self._store)))
 
     def _settle_waiters(self) -> bool:
         """Releases or cancels jobs whose needed jobs have ended. Returns whether anything has changed.

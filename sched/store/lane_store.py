@@ -13,6 +13,7 @@ from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.attempts import Dispatch
 from rota.sched.store.protocol import Store
 from rota.sched.store.values import Fired
+lazy from rota.sched.model.urgent import Rooms
 lazy from rota.sched.store.common.limits.find_turns import Bookmarks
 lazy from rota.sched.store.transaction import Steps
 
@@ -42,10 +43,14 @@ class Walk(NamedTuple):
 
 
 class Most(NamedTuple):
-    """The most rows that a statement takes."""
+    """The most rows that a statement takes.
+
+    crowded: the queues from which `take_jobs` takes no urgent job, because `take_urgent` takes these.
+    """
 
     limit: int
     per_lane: int
+    crowded: Collection[str] = ()
 
 
 class Poll(NamedTuple):
@@ -176,6 +181,12 @@ class LaneStore(Store, Protocol):
 
     def take_ready(self, member: int, walk: Walk, most: Most) -> Steps[Taken]:
         """Gives ready runs new dispatch numbers, or holds them if they have limits."""
+
+    def take_urgent(self, member: int, rooms: Rooms, *, ready: bool) -> Steps[Taken]:
+        """Like `take_jobs` or `take_ready` for urgent lanes, in all partitions."""
+
+    def advance_urgent(self, member: int, rooms: Rooms) -> Steps[Advanced]:
+        """Like `advance_schedules` for urgent lanes, in all partitions."""
 
     def admit(
         self, member: int, bookmarks: Bookmarks, queues: Collection[str], now: datetime, most: int

@@ -146,7 +146,7 @@ class Scheduling(Protocol):
         """Turns due one-off jobs into runs, and gives new dispatch numbers to runs that need a new message.
 
         Takes at most `limit` in total. Runs that have limits are held. Skips the `closed` queues, which already have as
-        many published runs as their cap allows.
+        many published runs as their cap allows, except for their urgent jobs (`sched/model/urgent.py`).
         """
 
     def fire(self, member: int, limit: int) -> Transaction[Fired]:
@@ -186,10 +186,15 @@ class Working(Protocol):
         `large`. That bounds the size of its response.
         """
 
-    def earlier_runs(self, queue: str, until: str, handlers: Collection[str], most: int) -> Transaction[list[Dispatch]]:
-        """The first published runs with limits or an order key that could begin now, and whose tick is not after `until`.
+    def earlier_runs(
+        self, queue: str, until: str | None, handlers: Collection[str], most: int, *, above: int = 0
+    ) -> Transaction[list[Dispatch]]:
+        """The first published runs that could begin now, ahead of their messages.
 
-        A worker begins them ahead of their messages. Leaves out suspects, and runs of other handlers than `handlers`.
+        First come the runs whose priority is higher than `above`, the highest first. Then come, unless `until` is None,
+        those with limits or an order key whose tick is not after that time.
+
+        Leaves out suspects, and runs of other handlers than `handlers`.
         """
 
     def settle(self, ends: Sequence[End]) -> Transaction[dict[RunKey, Standing]]:

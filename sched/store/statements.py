@@ -21,6 +21,7 @@ lazy from rota.sched.model.needs import Branch, Edge, Failure, OpenEdge
 lazy from rota.sched.model.order import First, Place
 lazy from rota.sched.model.planning import TickPlan
 lazy from rota.sched.model.steps import NewSignal, Step, Unread, Verdict
+lazy from rota.sched.model.urgent import Kind, Rooms, UrgentLane
 lazy from rota.sched.store.common.changes.statements import StoredJob, Target
 lazy from rota.sched.store.common.limits.renew_gates import Progress
 lazy from rota.sched.store.common.needs.waiters import Counted
@@ -152,11 +153,11 @@ class Statements(Protocol):
     def write_starts(self, starts: Sequence[LatestStart]) -> Steps[None]:
         """Replaces the latest starts of locked scopes."""
 
-    def cost_arguments(self, gates: Sequence[str], most: int | None) -> Steps[list[tuple[str, str, str | None]]]:
+    def cost_arguments(self, gates: Sequence[str], most: int | None, priority: int) -> Steps[list[tuple[str, str, str | None]]]:
         """The gates, handler and arguments (JSON text, with at least the numbers) of runs with these gates.
 
-        These are the first `most` held runs of each group, by their due time. With None, they are the published runs that
-        no worker has begun.
+        These are the first `most` held runs of this priority in each group, by their due time. With None, they are all
+        published runs that no worker has begun.
         """
 
     def free_jobs(self, ids: Sequence[str]) -> Steps[set[str]]:
@@ -169,8 +170,8 @@ class Statements(Protocol):
     def held_groups(self, most: int) -> Steps[list[HeldGroup]]:
         """All groups of held runs, each counted up to `most`. Only this statement also finds those that a pause holds."""
 
-    def ahead(self, limits: str, due_at: str, most: int) -> Steps[int]:
-        """The number of held runs with the same limits that were due before this time, up to `most`."""
+    def ahead(self, limits: str, due_at: str, most: int, priority: int) -> Steps[int]:
+        """The number of held runs with the same limits and priority that were due before this time, up to `most`."""
 
     # For handlers (`BaseStore.announce`).
 
@@ -197,7 +198,18 @@ class Statements(Protocol):
         """The gates of the first `most` groups that sort strictly between `low` and `high`, by code point."""
 
     def held_in(self, gates: Sequence[str], most: int) -> Steps[list[HeldGroup]]:
-        """The groups with these gates, counted up to `most`."""
+        """The groups with these gates, one for each priority, counted up to `most`."""
+
+    # For urgent jobs (`sched/model/urgent.py`).
+
+    def urgent_lanes(self) -> Steps[list[tuple[Kind, UrgentLane]]]:
+        """The urgent lanes in which something is due, each with its kind."""
+
+    def urgent_rooms(self, lanes: Collection[UrgentLane]) -> Steps[Rooms]:
+        """The room in these lanes. Leaves out those of paused queues."""
+
+    def urgent_groups(self, after: Mapping[int, str], most: int) -> Steps[list[tuple[int, str]]]:
+        """For each of these priorities, the first `most` gates after the given ones that hold a run of that priority."""
 
     # For changes to held runs (`common/limits/held.py`).
 

@@ -1,20 +1,24 @@
-"""Lets a run that has waited for a limit or an order key keep its place in a queue with a backlog.
+"""Lets urgent runs pass a backlog, and a run that has waited for a limit or an order key keep its place in it.
 
 A scheduler publishes such a run when its turn comes, so its message joins the end of the queue. The broker cannot move
 it forward. Before a worker with a backlog begins *plain* runs, which have no limit and no order key, it therefore asks the
 store for published runs of the other kind that were due earlier. It begins those instead, without a message. Whichever
 worker receives the message later drops it like any duplicate (docs/decisions/0043-workers-ask-for-earlier-runs.md).
+
+The same query finds the runs that are more urgent than the backlog, whichever kind of runs that has.
 """
 
 import time
+from collections import Counter, defaultdict
 from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from rota.sched.base.ids import RunKey
 from rota.sched.broker.work import Work
+from rota.sched.model.urgent import priority_of
 from rota.workers.attempts.attempt import DeliveredRun
 from rota.workers.attempts.slots import BATCH
-lazy from rota.sched.model.attempts import Begins
+lazy from rota.sched.model.attempts import Begins, Begun
 lazy from rota.sched.store.protocol import AsyncLink, Store
 lazy from rota.workers.inbox.messages import FairQueue
 
@@ -28,9 +32,18 @@ SHARE = 0.2
 
 @dataclass(slots=True)
 class _Backlog:
-    """places: the number of plain runs that have begun since the last earlier run. So many earlier runs may begin next."""
+    """What a worker knows of a queue's backlog.
+
+    places: the number of plain runs that have begun since the last earlier run. So many earlier runs may begin next.
+    urgent_places: the same for runs of any kind. Only urgent runs may use these places.
+    lowest: the lowest priority among the runs that the latest batch has begun with their messages.
+    owes: the latest batch has begun only earlier runs, so the next one belongs to the others.
+    """
 
     places: int = 0
+    urgent_places: int = 0
+    lowest: int = 0
+    owes: bool = False
     pause: float = PAUSES[1]
     asked_at: float = 0.0
     took: float = 0.0
@@ -50,13 +63,19 @@ class EarlierRuns:
     async def swap_in(self, batch: dict[RunKey, DeliveredRun]) -> None:
         """Changes a batch that is about to begin. The replaced runs return to the front of the inbox."""
         self._added.clear()
+        before = time.monotonic() - BACKLOG_SECONDS
+        for queue, waited in Counter([each.queue for each in batch.values() if each.arrived < before]).items():
+            backlog = self._backlog(queue)  # behind long runs, no run that has waited has begun yet
+            backlog.urgent_places = backlog.urgent_places or (0 if backlog.owes else waited)
         for queue, backlog in self._backlogs.items():
             now = time.monotonic()
-            if not backlog.places or now < backlog.asked_at + max(backlog.pause, backlog.took / SHARE):
+            if not backlog.urgent_places or now < backlog.asked_at + max(backlog.pause, backlog.took / SHARE):
                 continue
             if own := [delivered for delivered in batch.values() if delivered.queue == queue]:
-                until, most = max(each.work.scheduled_for for each in own), min(backlog.places, len(own))
-                found = await self.link.run(self.store.earlier_runs(queue, until, self.handlers, most))
+                until = max(each.work.scheduled_for for each in own) if backlog.places else None
+                most = min(backlog.places or backlog.urgent_places, len(own))
+                ask = self.store.earlier_runs(queue, until, self.handlers, most, above=backlog.lowest)
+                found = await self.link.run(ask)
                 backlog.asked_at, backlog.took = now, time.monotonic() - now
                 backlog.pause = min(2 * backlog.pause, PAUSES[1] * min(len(self._backlogs), 10))
                 earlier = {RunKey(run.job_id, run.scheduled_for): run.dispatch for run in found}
@@ -66,17 +85,24 @@ class EarlierRuns:
                 batch |= {key: DeliveredRun(None, Work(*key, earlier[key]), key, queue, now) for key in new}
                 self._added.update(new)
 
+    def _backlog(self, queue: str) -> _Backlog:
+        return self._backlogs.get(queue) or self._backlogs.setdefault(queue, _Backlog())
+
     def note(self, batch: dict[RunKey, DeliveredRun], begins: Begins) -> Begins:
         """Counts the runs that have begun. Returns `begins` without the refusals of added runs, which have no message to settle."""
         for run in begins.begun:
             if run.key in self._added:
                 backlog = self._backlogs[batch[run.key].queue]
-                backlog.places, backlog.pause = 0, PAUSES[0]
+                backlog.places, backlog.urgent_places, backlog.pause, backlog.owes = 0, 0, PAUSES[0], True
+        waited: defaultdict[str, list[Begun]] = defaultdict(list)
         for run in begins.begun:
-            if run.queue_lag > BACKLOG_SECONDS and not (run.limited or run.order_key):
-                queue = batch[run.key].queue
-                backlog = self._backlogs.get(queue) or self._backlogs.setdefault(queue, _Backlog())
-                backlog.places = min(backlog.places + 1, BATCH)
+            if run.queue_lag > BACKLOG_SECONDS and run.key not in self._added:
+                waited[batch[run.key].queue].append(run)
+        for queue, runs in waited.items():
+            backlog = self._backlog(queue)
+            backlog.places = min(backlog.places + sum(not (run.limited or run.order_key) for run in runs), BATCH)
+            backlog.urgent_places = min(backlog.urgent_places + len(runs), BATCH)
+            backlog.lowest, backlog.owes = min(map(priority_of, {run.policy for run in runs})), False
         if not self._added:
             return begins
         return begins._replace(refused={key: run for key, run in begins.refused.items() if key not in self._added})

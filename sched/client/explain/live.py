@@ -29,6 +29,7 @@ from rota.sched.model.lost_messages import LOST_AFTER, is_passed, queued_at
 from rota.sched.model.needs import OPEN
 from rota.sched.model.policy import stored_field
 from rota.sched.model.states import SUSPECT_LOSSES, State
+from rota.sched.model.urgent import priority_of
 from rota.sched.model.waits import is_unpublished, waits_for
 lazy from rota.sched.store.status import StatusView
 lazy from rota.sched.store.views import Row
@@ -94,7 +95,7 @@ def _in_store(run: Row, status: StatusView, *, due: bool) -> Iterator[Finding]:
         yield queue_paused(queue)
     if due:
         yield from missing_members(_due(run), run["queue"], status)
-    if due and queue.get("capped"):
+    if due and queue.get("capped") and not priority_of(run["policy"]):
         yield Finding("queue_full", say("queue_full", queue=run["queue"]), do("status"))
 
 
@@ -327,6 +328,8 @@ def _no_worker(run: Row) -> Finding:
 
 def _no_free_worker(run: Row, status: StatusView) -> Finding:
     facts = say("no_free_worker", run=run, waited=(run["claimed_at"], status.now))
-    if (backlog := queue_of(run["queue"], status).get("backlog", 0)) > 1:
+    if priority := priority_of(run["policy"]):
+        facts += say("urgent", priority=priority)
+    elif (backlog := queue_of(run["queue"], status).get("backlog", 0)) > 1:
         facts += say("backlog", number=backlog)
     return Finding("waits_for_worker", facts, do("larger_worker", queue=run["queue"]))

@@ -96,6 +96,7 @@ FACTS = {
     "unserved": "{run:The} was due at {at:time} and is in queue {run[queue]}, which no worker serves.",
     "no_free_worker": "{run:The} has waited {waited:span} for a free worker of queue {run[queue]}.",
     "backlog": "{number:count|job waits|jobs wait} in the queue.",
+    "urgent": "With priority {priority}, it passes all jobs with a lower one.",
     "queue_empty": "{run:The} has waited {waited:span} for a worker, but queue {run[queue]} is empty.",
     "queue_passed": "{run:The} has waited {waited:span} for a worker, but runs that were published much later have begun.",
     "message_lost": "Its message seems to be lost. A scheduler publishes the run again, by default within three minutes (ROTA_RECONCILE_AFTER).",

@@ -6,6 +6,7 @@ from rota.sched.base.errors import RotaError
 from rota.sched.client.explain.findings import Finding, do, job_name, missing_members, queue_of, queue_paused, say
 from rota.sched.model.declared_schedules import schedule_in, stored_schedule
 from rota.sched.model.paused import at_resume
+from rota.sched.model.urgent import priority_of
 from rota.sched.model.waits import AWAITED, waits_for
 from rota.sched.timing.ticks import Fire, fire_at
 lazy from rota.sched.store.status import StatusView
@@ -30,7 +31,10 @@ def blocked(job: Row, status: StatusView) -> list[Finding]:
         return found
     due = () if resume else say("job_due", at=job["next_run_at"])
     found += missing_members(due, job["queue"], status)
-    if queue.get("capped"):
+    if priority := priority_of(job["policy"]):
+        if queue.get("capped") and not found:
+            return [Finding("due", due + say("urgent", priority=priority), do("status"))]
+    elif queue.get("capped"):
         found.append(Finding("queue_full", due + say("job_queue_full", queue=job["queue"]), do("status")))
     if all(each.code == "no_worker" for each in found):
         found.insert(0, Finding("due", due + say("claimed_next"), do("status")))

@@ -7,6 +7,9 @@ for each queue, and a weighted draw picks the queue for each start.
 
 If a limit has few keys, `plan` receives all its groups. If it has many, `plan` receives only a `Window`: the keys that
 are next in line.
+
+The most urgent runs get every second start of their line, and every second start of their own key. The other starts go by
+the turns, so no key and no priority starves.
 """
 
 import math
@@ -23,6 +26,8 @@ from rota.sched.model.limits.groups import HeldGroup, Slot, gates_in, queue_in, 
 from rota.sched.model.limits.pace import rates_of
 
 type States = Mapping[str, Mapping[str, Any]]
+type Starts = Mapping[tuple[str, ...], int]
+"""The number of starts of each line and key since it has had urgent runs. If it is even, these are next."""
 
 __all__ = [
     "AGAIN",
@@ -94,6 +99,7 @@ class Turns(NamedTuple):
     recount: computes `states` again if the store starts other numbers of runs than `take` says.
     paced: the `HeldGroup.limits` of each group in `take` that is subject to a rate. The store marks these runs, so that
         it checks the rate again when a worker starts them.
+    starts: the new value for the argument `starts` of `plan`.
     """
 
     take: Mapping[HeldGroup, int]
@@ -104,14 +110,17 @@ class Turns(NamedTuple):
     stops: Mapping[LineName, str | None] = {}
     recount: Callable[[Mapping[HeldGroup, int]], States] | None = None
     paced: Collection[str] = ()
+    starts: Starts | None = None
 
     def states_after(self, started: Iterable[str]) -> States:
         """Returns the new states of the limits, given the `limits` of each run that the store has really started.
 
         A planned run that did not start counts neither against a rate nor as a probe.
         """
-        numbers = Counter(started)
-        taken = {group: numbers[group.limits] for group in self.take}
+        numbers, taken = Counter(started), {}
+        for group, planned in self.take.items():
+            taken[group] = min(planned, numbers[group.limits])
+            numbers[group.limits] -= taken[group]
         return self.states if self.recount is None or taken == dict(self.take) else self.recount(taken)
 
 
@@ -128,21 +137,40 @@ class _Line:
         self.last: HeldGroup | None = None
         """The group of the latest start. Its key has `self.left` more starts in this turn."""
         self._rest, self.starts = left, 0
+        tops = [(max(group.priority for group in groups), groups) for groups in self._turns]
+        lowest = min((top for top, _ in tops), default=0)
+        self._urgent = [(top, groups) for top, groups in tops if top > lowest]
+        """The keys that may start runs out of turn, each with its highest priority."""
 
-    def next(self, held: Mapping[HeldGroup, int], gauges: Mapping[str, Gauge]) -> HeldGroup | None:
+    def next(self, made: _Plan, name: LineName) -> HeldGroup | None:
         """The group whose run starts next. None if no group has room."""
+        line = ("line", *name)
+        group = (None if made.starts[line] % 2 else self._out_of_turn(made)) or self._in_turn(made)
+        if group:
+            made.count(line, urgent=bool(self._urgent))
+        return group
+
+    def _out_of_turn(self, made: _Plan) -> HeldGroup | None:
+        """Of the keys with the most urgent runs, the one that has started the fewest is next."""
+        self._urgent.sort(key=lambda each: (-each[0], made.starts[turn_in(each[1][0].limits)]))
+        while self._urgent:
+            groups = self._urgent[0][1]
+            if any(group.priority and made.may_start(group) for group in groups):
+                return made.choose(groups)
+            del self._urgent[0]
+        return None
+
+    def _in_turn(self, made: _Plan) -> HeldGroup | None:
         while self._turns:
-            groups = self._turns[0]
-            for group in _in_order(groups, gauges) if len(groups) > 1 else groups:
-                if held[group] and not wait_of(gauges, group):
-                    name, key = turn_in(group.limits)
-                    self.left = self._rest = (self._rest or gauges[name].rules(key).get("weight", 1)) - 1
-                    if not self._rest:
-                        self._turns.rotate(-1)
-                        if self._once:
-                            self._turns.pop()
-                    self.last, self.starts = group, self.starts + 1
-                    return group
+            if group := made.choose(self._turns[0]):
+                name, key = turn_in(group.limits)
+                self.left = self._rest = (self._rest or made.gauges[name].rules(key).get("weight", 1)) - 1
+                if not self._rest:
+                    self._turns.rotate(-1)
+                    if self._once:
+                        self._turns.pop()
+                self.last, self.starts = group, self.starts + 1
+                return group
             self._turns.popleft()  # no slot becomes free during a plan
             self._rest = 0
         return None
@@ -183,9 +211,32 @@ def _window_line(gauge: Gauge | None, window: Window) -> _Line:
 class _Plan:
     """Distributes the free capacity of limits among groups of held runs."""
 
-    def __init__(self, gauges: Mapping[str, Gauge], groups: Iterable[HeldGroup]) -> None:
-        self.gauges = gauges
+    def __init__(self, gauges: Mapping[str, Gauge], groups: Iterable[HeldGroup], starts: Starts = {}) -> None:
+        self.gauges, self.starts = gauges, Counter(starts)
         self.held, self.take = Counter({group: group.held for group in groups}), Counter[HeldGroup]()
+
+    def may_start(self, group: HeldGroup) -> bool:
+        return bool(self.held[group]) and not wait_of(self.gauges, group)
+
+    def count(self, which: tuple[str, ...], *, urgent: bool) -> None:
+        """Counts a start of a line or key, which has `urgent` runs or none."""
+        if urgent:
+            self.starts[which] += 1
+        elif self.starts:
+            del self.starts[which]
+
+    def choose(self, groups: list[HeldGroup]) -> HeldGroup | None:
+        """Which of a key's groups starts a run. The highest priority alternates with the others, which take turns."""
+        free = filter(self.may_start, _in_order(groups, self.gauges) if len(groups) > 1 else groups)
+        key, urgent = turn_in(groups[0].limits), any(group.priority for group in groups)
+        if urgent and (firsts := {group.priority: group for group in reversed([*free])}):
+            (*lower, highest), (rounds, odd) = sorted(firsts), divmod(self.starts[key], 2)
+            chosen: HeldGroup | None = firsts[lower[rounds % len(lower)] if odd and lower else highest]
+        else:
+            chosen = next(free, None)
+        if chosen:
+            self.count(key, urgent=urgent)
+        return chosen
 
     def start(self, group: HeldGroup) -> None:
         cost = group.costs[self.take[group]] if group.costs else 1.0
@@ -198,15 +249,15 @@ class _Plan:
         self, lines: Sequence[tuple[LineName, _Line]], most: int, weights: Mapping[str, int], chance: Chance
     ) -> None:
         """Takes runs until the plan has `most` or no line has room. For each, it draws a queue, whose lines take turns."""
-        queues: defaultdict[str, deque[_Line]] = defaultdict(deque)
+        queues: defaultdict[str, deque[tuple[LineName, _Line]]] = defaultdict(deque)
         for name, line in chance.sample(lines, len(lines)):  # no line may always be first at a shared queue or tenant
-            queues[name.queue].append(line)
+            queues[name.queue].append((name, line))
         room = most - self.take.total()
         while queues and room > 0:
             (queue,) = chance.choices([*queues], [weights.get(each, 1) for each in queues]) if weights else queues
-            line = queues[queue].popleft()
-            if (chosen := line.next(self.held, self.gauges)) is not None:
-                queues[queue].append(line)
+            name, line = queues[queue].popleft()
+            if (chosen := line.next(self, name)) is not None:
+                queues[queue].append((name, line))
                 self.start(chosen)
                 room -= 1
             elif not queues[queue]:
@@ -240,6 +291,7 @@ def plan(  # noqa: PLR0913 - all that the store has read
     windows: Sequence[Window] = (),
     weights: Mapping[str, int] = {},
     chance: Chance = CHANCE,
+    starts: Starts = {},
 ) -> Turns:
     """Decides which held runs may start now, at most `most`.
 
@@ -247,7 +299,7 @@ def plan(  # noqa: PLR0913 - all that the store has read
     in the broker, is running, or waits for a retry.
     """
     slots, every = list(slots), [*groups, *(group for each in windows for group in (*each.groups, *each.spare))]
-    made = _Plan(measure(limits, slots, every, now), every)
+    made = _Plan(measure(limits, slots, every, now), every, starts)
     gauges = made.gauges
     by_line = _by(groups, lambda it: LineName(turn_in(it)[0], queue_in(it) if weights else ""))
     whole = {name: _whole_line(gauges[name.limit], name, each) for name, each in by_line.items()}
@@ -283,7 +335,7 @@ def plan(  # noqa: PLR0913 - all that the store has read
     wait = max(PACE, min(AGAIN, soonest))
     rated = any(gauge.limit.has_rate for gauge in gauges.values())
     paced = [group.limits for group in made.take if rated and rates_of(limits, group.limits)]
-    return Turns(made.take, made.states(limits, turns), wait, soonest, probes, stops, recount, paced)
+    return Turns(made.take, made.states(limits, turns), wait, soonest, probes, stops, recount, paced, made.starts)
 
 
 # For people.

@@ -15,7 +15,7 @@ TENANT = "tenant:"
 
 
 class HeldGroup(NamedTuple):
-    """Held runs with the same queue and the same limits. Any of them can take a free slot.
+    """Held runs with the same queue, limits and priority. Any of them can take a free slot.
 
     limits: the queue and the gates, as the function `gates` returns them.
     held: the number of these runs. The store may stop counting early, so there can be more.
@@ -31,6 +31,7 @@ class HeldGroup(NamedTuple):
     begun: bool = False
     costs: tuple[float, ...] = ()
     paused: bool = False
+    priority: int = 0
 
     @property
     def queue(self) -> str:

@@ -150,6 +150,21 @@ HELD = "waits_for = 'limit'"
 """SQL that is true if a limit holds a run. It is the condition of the index run_held."""
 
 
+def is_urgent(row: str) -> str:
+    """SQL that is true if a job or run has a priority above 0, and else false or null. It is the condition of their indexes."""
+    return f"{row}.policy -> 'priority' between '1' and '9'"
+
+
+def urgency(row: str) -> str:
+    """SQL for the priority of a job or run that `is_urgent`."""
+    return f"({row}.policy -> 'priority')::int"
+
+
+def any_priority(row: str) -> str:
+    """SQL for the priority of any job or run, as the index run_held has it."""
+    return f"case when {is_urgent(row)} then {urgency(row)} else 0 end"
+
+
 CANCELLED_FOR = (
     "(select c.reason from rota.cancelled_run c where c.job_id = {0}.job_id and c.scheduled_for = {0}.scheduled_for)"
 )

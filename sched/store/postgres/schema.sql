@@ -74,6 +74,9 @@ create index job_waiting on rota.job (waits_for, queue) where waits_for is not n
 -- The indexes of tenants serve lists and erasure. Rows without a tenant have no entries.
 create index job_tenant on rota.job (tenant, id) where tenant is not null;
 create index job_paused on rota.job (queue) where paused;
+-- Only urgent jobs and runs, which have a priority, have entries in the indexes with `urgent` in their names.
+create index job_urgent on rota.job (queue, ((policy -> 'priority')::int), (schedule is null), next_run_at)
+  where policy -> 'priority' between '1' and '9' and not paused and next_run_at is not null;
 create index job_expect on rota.job (id) where policy ? 'expect';
 create index job_zone_data on rota.job (coalesce(zone_data, '')) where schedule ? 'tz';
 create index job_calendar on rota.job ((schedule ->> 'calendar'), id) where schedule ? 'calendar';
@@ -154,7 +157,15 @@ create index run_slots on rota.run (limits) where limits is not null and waits_f
 create index run_earlier on rota.run (queue, scheduled_for)
   where (limits is not null or order_key is not null) and ready_at is null and dispatch > 0;
 create index run_waiting on rota.run (waits_for, ready_at) where waits_for <> 'limit';
-create index run_held on rota.run (limits, due_at) where waits_for = 'limit';
+create index run_urgent on rota.run (queue, ((policy -> 'priority')::int) desc, scheduled_for)
+  where policy -> 'priority' between '1' and '9' and ready_at is null and dispatch > 0;
+create index run_urgent_ready on rota.run (queue, ((policy -> 'priority')::int), ready_at)
+  where policy -> 'priority' between '1' and '9' and ready_at is not null;
+create index run_urgent_held on rota.run (((policy -> 'priority')::int), limits)
+  where policy -> 'priority' between '1' and '9' and waits_for = 'limit';
+create index run_held on rota.run
+  (limits, (case when policy -> 'priority' between '1' and '9' then (policy -> 'priority')::int else 0 end), due_at)
+  where waits_for = 'limit';
 create index run_held_until on rota.run (expires_at) where waits_for in ('limit', 'pause') and expires_at is not null;
 create index run_tenant on rota.run (tenant, scheduled_for, job_id) where tenant is not null;
 

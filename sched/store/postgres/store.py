@@ -66,6 +66,7 @@ lazy from rota.sched.store.postgres.jobs import (
     start_signals,
     steps,
     streams,
+    urgent,
 )
 lazy from rota.sched.store.postgres.jobs.changes import wake_at_commit
 lazy from rota.sched.store.postgres.migrate import upgrade, upgrade_sql
@@ -469,8 +470,14 @@ class PostgresStore(Base):
     poll = static(lambda: claim.poll)
     take_jobs = static(lambda: claim.take_jobs)
     take_ready = static(lambda: claim.take_ready)
+    take_urgent = static(lambda: claim.take_urgent)
+
+    urgent_lanes = static(lambda: urgent.urgent_lanes)
+    urgent_rooms = static(lambda: urgent.urgent_rooms)
+    urgent_groups = static(lambda: urgent.urgent_groups)
 
     advance_schedules = method(lambda: fire_schedules.advance_schedules)
+    advance_urgent = method(lambda: fire_schedules.advance_urgent)
     settle_ticks = method(lambda: fire_schedules.settle_ticks)
 
     follow = method(lambda: notifications.follow)

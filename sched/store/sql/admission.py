@@ -35,7 +35,7 @@ _PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), t.PUBLISHED)
 _COUNTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
 _SLOTS = _COUNTS.where(_r.limits.is_not(None), _PUBLISHED)
 _GROUPS = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).group_by(_r.limits)
-_GROUPS_IN = _GROUPS.where(_r.waits_for == "limit", _r.limits.in_(KEYS))
+_GROUPS_IN = _GROUPS.add_columns(_r.urgency).group_by(_r.urgency).where(_r.waits_for == "limit", _r.limits.in_(KEYS))
 _ANY_HELD = sa.select(_r.waits_for).where(_r.waits_for == "limit").limit(1)
 _ROWS = 200
 """`held_between` reads this many index entries at a time, and then jumps to the next group."""
@@ -67,8 +67,8 @@ def free_jobs(store: Base, ids: Sequence[str]) -> Steps[set[str]]:
     return free_of({*ids} - locked - firing, busy)
 
 
-def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
-    held = sa.select(sa.func.count()).where(_r.waits_for == "limit", _r.limits == limits, _r.due_at < due_at)
+def ahead(limits: str, due_at: str, most: int, priority: int) -> Steps[int]:
+    held = sa.select(sa.func.count()).where(_r.waits_for == "limit", t.in_group(limits, priority), _r.due_at < due_at)
     return min(most, (yield Query(held))[0][0])
 
 
@@ -92,16 +92,17 @@ def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
 
 def held_in(gates: Sequence[str], most: int) -> Steps[list[HeldGroup]]:
     rows = yield from in_portions(_GROUPS_IN, gates)
-    return [HeldGroup(limits, min(most, held), since) for limits, held, since in rows]
+    return [HeldGroup(limits, min(most, held), since, priority=level or 0) for limits, held, since, level in rows]
 
 
-def cost_arguments(gates: Sequence[str], most: int | None) -> Steps[list[tuple[str, str, str | None]]]:
+def cost_arguments(gates: Sequence[str], most: int | None, priority: int) -> Steps[list[tuple[str, str, str | None]]]:
     runs = sa.select(_r.limits, _r.handler, _r.args)
     if most is None:
         return (yield from in_portions(runs.where(_PUBLISHED, _r.state != "running", _r.limits.in_(KEYS)), gates))
     found = []
     for each in gates:
-        found += yield Query(runs.where(_r.waits_for == "limit", _r.limits == each).order_by(_r.due_at).limit(most))
+        held = runs.where(_r.waits_for == "limit", t.in_group(each, priority))
+        found += yield Query(held.order_by(_r.due_at).limit(most))
     return found
 
 
@@ -131,7 +132,8 @@ def admit(store: Base, member: int, most: int) -> Steps[list[Run]]:
     turns, runs = (yield from next_starts(store, at, most, dry=False)), []
     for group, number in turns.take.items():
         first = _IN_TURN if group.begun else _PROBES if group in turns.probes else _HELD
-        runs += [Run(*row) for row in (yield Query(first.where(_r.limits == group.limits).limit(number)))]
+        which = _r.limits == group.limits if group.begun else t.in_group(group.limits, group.priority)
+        runs += [Run(*row) for row in (yield Query(first.where(which).limit(number)))]
     passed = yield from gates_of(store, runs)
     yield from store.write(run.withdrawn(rfc3339(at)) for run in runs if passed[run.key] != run.limits)
     runs = [run for run in runs if passed[run.key] == run.limits]

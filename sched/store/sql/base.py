@@ -4,6 +4,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Collection, Iterable, Sequence
 from datetime import UTC, datetime
 from functools import cached_property
+from types import MappingProxyType
 from typing import Any
 
 import sqlalchemy as sa
@@ -22,6 +23,7 @@ from rota.sched.store.values import Event
 from rota.sched.store.views import Check, Filter
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.limits.admission import Turns
+lazy from rota.sched.model.urgent import Rooms
 lazy from rota.sched.store.protocol import AsyncLink
 
 CLOCKS = {
@@ -64,6 +66,8 @@ class Base(BaseStore):
     dialect: str
     closed: Collection[str] = ()
     """The queues whose due jobs the scheduler currently skips, because too many of their runs wait in the broker."""
+    urgent_ticks: Rooms = MappingProxyType({})
+    """The urgent lanes in which the latest claim has found due schedules. The next `fire` advances these first."""
     paces = True
     """Whether `begin` refuses a run that is too early for its rate.
 

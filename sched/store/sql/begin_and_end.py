@@ -12,6 +12,7 @@ from rota.sched.model.limits.groups import gates_in
 from rota.sched.model.limits.pace import MOMENT, LatestStart, costs_of, pace, rates_of
 from rota.sched.model.run import Run, pause_without_handler, unknown_to_worker, with_limits
 from rota.sched.model.states import SUSPECT_LOSSES, is_idle, states_that
+from rota.sched.model.urgent import PRIORITIES
 from rota.sched.model.ways import CHECKED_AGAIN
 from rota.sched.store.common.needs.graph import cancel_children
 from rota.sched.store.sql import tables as t
@@ -25,13 +26,19 @@ lazy from rota.sched.store.sql.base import Base
 
 
 @transaction(reads=True)
-def earlier_runs(store: Base, queue: str, until: str, handlers: Collection[str], most: int) -> Steps[list[Dispatch]]:
+def earlier_runs(  # noqa: PLR0913 - as the protocol says
+    store: Base, queue: str, until: str | None, handlers: Collection[str], most: int, *, above: int = 0
+) -> Steps[list[Dispatch]]:
     r, now = t.run.c, (yield from store.now())
     published = (r.state.in_(states_that(is_idle)), t.PUBLISHED, sa.func.coalesce(r.retry_at, now) <= now)
-    wanted = (r.queue == queue, r.scheduled_for <= until, r.handler.in_(list(handlers)), r.losses < SUSPECT_LOSSES)
+    wanted = (r.queue == queue, r.handler.in_(list(handlers)), r.losses < SUSPECT_LOSSES)
     runs = sa.select(r.dispatch, r.job_id, r.scheduled_for, r.queue, r.handler, r.tenant)
-    rows = yield Query(runs.where(t.MAY_OVERTAKE, *published, *wanted).order_by(r.scheduled_for).limit(most))
-    return [Dispatch(*row) for row in rows]
+    runs = runs.where(*published, *wanted).limit(most)
+    urgent = r.urgency.in_([each for each in PRIORITIES if each > above]), r.urgency.is_not(None)
+    rows = yield Query(runs.where(*urgent).order_by(r.urgency.desc(), r.scheduled_for))
+    if until and len(rows) < most:
+        rows += yield Query(runs.where(t.MAY_OVERTAKE, r.scheduled_for <= until).order_by(r.scheduled_for))
+    return [*dict.fromkeys(Dispatch(*row) for row in rows)][:most]
 
 
 @transaction()

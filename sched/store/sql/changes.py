@@ -152,6 +152,7 @@ def redefine(store: Base, job_id: str, columns: Mapping[str, Any]) -> Steps[None
         "next_run_at": sa.case((_j.next_run_at.is_not(None), due if queue == columns["queue"] else max(due, now))),
         "paused": paused,
         "waits_for": sa.func.nullif(_j.waits_for, "limit"),
+        "urgency": t.urgency_of(columns),
     }
     yield Query(sa.update(t.job).where(t.job.c.id == job_id).values(changed))
     # An earlier edit may have skipped a tick that is to come after all. Its row would take the place of the run's.

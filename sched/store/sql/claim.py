@@ -3,6 +3,7 @@
 A run is ready if it needs a new message, for example after a redrive, and its `ready_at` has come.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from datetime import datetime
 from functools import lru_cache
@@ -15,19 +16,24 @@ from rota.sched.base.durations import seconds_between
 from rota.sched.base.ids import NAME, RunKey
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON, up_to_few
 from rota.sched.model.run import Run, claimed
+from rota.sched.model.urgent import Rooms, shares
 from rota.sched.store.common.limits.declarations import catch_up
+from rota.sched.store.common.urgent import due_lanes
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.admission import FREE_SCHEDULES, GOING, next_starts
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions
 from rota.sched.store.sql.large_args import args_of, brief
 from rota.sched.store.sql.limits import hold
 from rota.sched.store.sql.order import give_turns
+from rota.sched.store.sql.urgent import ANY_URGENT
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Claimed
 lazy from rota.sched.store.sql.base import Base
 
 POLL_SECONDS = 1.0
 """The longest pause between two claims of a scheduler."""
+BACKLOG_SECONDS = 0.25
+"""The pause between two claims while a queue is at its cap, or urgent jobs wait for room in their lanes."""
 
 _j, _r = t.job.c, t.run.c
 _NOW: Any = sa.bindparam("now")
@@ -41,13 +47,19 @@ _DUE_JOBS = DUE.where(_j.queue == _QUEUE, ~_j.is_schedule).with_for_update(skip_
 _DUE_JOBS = _DUE_JOBS.with_only_columns(*brief(t.job.c))
 _READY = sa.select(*brief(t.RUN)).where(_r.queue == _QUEUE, _r.ready_at <= _NOW).order_by(_r.ready_at).limit(_LIMIT)
 _READY = _READY.with_for_update(skip_locked=True)
+_PLAIN_READY = _READY.where(_r.urgency.is_(None))
+_PLAIN_JOBS = _DUE_JOBS.where(_j.urgency.is_(None))
+_URGENT_JOBS = _DUE_JOBS.where(_j.urgency == sa.bindparam("priority"))
+_URGENT_READY = _READY.where(_r.urgency == sa.bindparam("priority"))
 _CLAIMED = Delete(t.job).where(_j.id.in_(KEYS))
+_URGENT = "urgent", ""
+"""The entry in the result of `_due_times` that says that the store has urgent jobs. It has no time."""
 
 
 @lru_cache(maxsize=100)
 def _next_due(queues: tuple[str, ...]) -> sa.CompoundSelect[Any]:
-    """The statement that reads when the next job, schedule and ready run of each queue is due."""
-    parts = []
+    """The statement that reads when the next job, schedule and ready run of each queue is due, and whether any is urgent."""
+    parts: list[sa.Select[Any]] = [*ANY_URGENT]
     for queue in queues:
         mine = (_j.queue == queue, ~_j.paused, _j.waits_for.is_(None))
         for kind, column, where in (
@@ -69,15 +81,16 @@ def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Step
     caps = dict((yield Query(GOING)))
     queues = [name for name in caps if name not in closed and NAME.fullmatch(name)]
     next_due = yield from _due_times(queues)
+    urgent = (yield from due_lanes(store)) if next_due.pop(_URGENT, None) is not None else defaultdict(dict)
+    store.urgent_ticks = shares(urgent["ticks"], limit)
     due = {queue for (_, queue), at in next_due.items() if at <= now}
-    runs: list[Run] = []
-    new: set[RunKey] = set()
+    runs, new = yield from _claim_urgent(store, urgent["jobs"], urgent["ready"], now, (limit + 1) // 2)
     for queue in CHANCE.sample(sorted(due), len(due)):  # no queue always comes first
         share = max(16, limit // len(due))
-        jobs = yield from _claim_jobs(store, queue, now, min(share, limit - len(runs)))
+        jobs = yield from _claim_jobs(store, _PLAIN_JOBS, now, min(share, limit - len(runs)), queue=queue)
         new.update(run.key for run in jobs)
         runs += jobs
-        ready = yield from _claim_runs(queue, now, min(share, limit - len(runs)))
+        ready = yield from _claim_runs(_PLAIN_READY, now, min(share, limit - len(runs)), queue=queue)
         runs += ready
         if any(len(run.args) > LARGE for run in (*jobs, *ready)):
             break
@@ -86,26 +99,41 @@ def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Step
     turns = yield from next_starts(store, datetime.fromisoformat(now), limit)
     firing = any(kind == "schedule" and at <= now for (kind, _), at in next_due.items())
     firing = firing or bool(turns.take) or bool((yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)))))
+    firing = firing or any(urgent["ticks"].values())
+    poll, soonest = BACKLOG_SECONDS if closed else POLL_SECONDS, BACKLOG_SECONDS if any(urgent.values()) else 0.02
     later = min((seconds_between(now, at) for at in next_due.values()), default=POLL_SECONDS)
-    wait = 0.0 if claims or firing or renewing else min(POLL_SECONDS, turns.wait, notes_s, max(later, 0.02))
+    wait = 0.0 if claims or firing or renewing else min(poll, turns.wait, notes_s, max(later, soonest))
     return Claimed(sorted(run.to_dispatch() for run in runs), wait, firing or bool(turns.states), caps)
 
 
 @transaction()
 def next_due() -> Steps[str | None]:
     """The time when something is due next. Only for tests that move the store's clock."""
-    return min((yield from _due_times([name for name, _ in (yield Query(GOING))])).values(), default=None)
+    found = yield from _due_times([name for name, _ in (yield Query(GOING))])
+    return min(filter(None, found.values()), default=None)
 
 
 def _due_times(queues: Sequence[str]) -> Steps[dict[tuple[str, str], str]]:
     found: dict[tuple[str, str], str] = {}
-    for some in (tuple(queues[n : n + 100]) for n in range(0, len(queues), 100)):
+    for some in (tuple(queues[n : n + 100]) for n in range(0, len(queues) or 1, 100)):
         found |= {(kind, queue): at for kind, queue, at in (yield Query(_next_due(some))) if at is not None}
     return found
 
 
-def _claim_jobs(store: Base, queue: str, now: str, limit: int) -> Steps[list[Run]]:
-    rows = yield Query(_DUE_JOBS, {"queue": queue, "now": now, "limit": max(0, limit)})
+def _claim_urgent(store: Base, jobs: Rooms, ready: Rooms, now: str, most: int) -> Steps[tuple[list[Run], set[RunKey]]]:
+    """Returns the runs that it has taken from these urgent lanes, and the keys of the new ones."""
+    runs: list[Run] = []
+    for lane, room in shares(jobs, most).items():
+        if not any(len(run.args) > LARGE for run in runs):
+            runs += yield from _claim_jobs(store, _URGENT_JOBS, now, room, **lane._asdict())
+    new = {run.key for run in runs}
+    for lane, room in shares(ready, most - len(runs)).items():
+        runs += yield from _claim_runs(_URGENT_READY, now, room, **lane._asdict())
+    return runs, new
+
+
+def _claim_jobs(store: Base, jobs: sa.Select[Any], now: str, limit: int, **lane: object) -> Steps[list[Run]]:
+    rows = yield Query(jobs, {**lane, "now": now, "limit": max(0, limit)})
     if not rows:
         return []
     runs = yield from _few_whole(rows, lambda row: claimed(row, row.scheduled_for, row.next_run_at, now), job=True)
@@ -113,8 +141,8 @@ def _claim_jobs(store: Base, queue: str, now: str, limit: int) -> Steps[list[Run
     return (yield from store.add(runs))
 
 
-def _claim_runs(queue: str, now: str, limit: int) -> Steps[list[Run]]:
-    rows = yield Query(_READY, {"queue": queue, "now": now, "limit": max(0, limit)})
+def _claim_runs(runs: sa.Select[Any], now: str, limit: int, **lane: object) -> Steps[list[Run]]:
+    rows = yield Query(runs, {**lane, "now": now, "limit": max(0, limit)})
     return (yield from _few_whole(rows, Run._make))
 
 

@@ -58,8 +58,10 @@ def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
     admitted = yield from admit(store, member, limit)
     now = yield from store.now()
     queues = [name for name, _ in (yield Query(GOING)) if name not in store.closed]
-    rows = yield Query(_DUE_SCHEDULES, {"now": now, "limit": limit, "queues": queues})
+    rows = yield from _urgent(store, now)
+    rows += yield Query(_DUE_SCHEDULES, {"now": now, "limit": limit, "queues": queues})
     rows += yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)).with_for_update(skip_locked=True))
+    rows = [*{row.id: row for row in rows}.values()]
     ticks = TickPlan(datetime.fromisoformat(now))
     calendars = yield from read_calendars(store, {name for row in rows if (name := own_calendar(row.schedule))})
     for row in rows:
@@ -71,6 +73,17 @@ def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
     runs, cancelled = yield from apply(store, ticks, member)
     dispatches = sorted(run.to_dispatch() for run in (*admitted, *runs))
     return Fired(dispatches, ticks.broken, len(ticks.skipped), cancelled)
+
+
+def _urgent(store: Base, now: str) -> Steps[list[Any]]:
+    """Locks the urgent schedules that are due."""
+    rows = []
+    for (queue, priority), room in store.urgent_ticks.items():
+        params = {"now": now, "limit": room, "queues": [queue]}
+        rows += yield Query(_DUE_SCHEDULES.where(_j.urgency == priority), params)
+        free = FREE_SCHEDULES.where(_j.queue == queue, _j.urgency == priority)
+        rows += yield Query(free.limit(room).with_for_update(skip_locked=True))
+    return rows
 
 
 def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[Run], int]]:

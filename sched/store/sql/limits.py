@@ -143,7 +143,7 @@ def renew_gates(store: Base, after: Sequence[str] | None, most: int) -> Steps[Pr
 def outdated(store: Base, take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
     runs = []
     for group, number in take.items():
-        rows = yield Query(_HELD.where(_r.limits == group.limits).order_by(_r.due_at).limit(number))
+        rows = yield Query(_HELD.where(t.in_group(group.limits, group.priority)).order_by(_r.due_at).limit(number))
         runs += [Run(*row) for row in rows]
     new = yield from _new_gates(store, runs)
     return {str(run.limits) for run in runs if run.key in new}

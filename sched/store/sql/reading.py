@@ -378,6 +378,7 @@ def _add_backlogs(queues: list[Row], due_jobs: Mapping[str, int], now: str) -> S
     due_runs = dict((yield Query(sa.select(r.queue, sa.func.count()).where(*due).group_by(r.queue))))
     sent = sa.func.coalesce(r.dispatched_at, r.claimed_at)
     reached = sa.case((t.MAY_OVERTAKE & (r.scheduled_for < sent), r.scheduled_for), else_=sent)  # as `Run.reached`
+    reached = sa.case((r.urgency.is_(None), reached))
     counts = sa.select(r.queue, sa.func.count(), sa.func.max(reached)).where(r.state == "running").group_by(r.queue)
     running = {queue: figures for queue, *figures in (yield Query(counts))}
     for queue in queues:

@@ -114,4 +114,4 @@ def rewrite(job_id: str, at: str | None, args: str, policy: str | None) -> Steps
         if at is None
         else sa.update(t.run).where(_r.job_id == job_id, _r.scheduled_for == at)
     )
-    yield Query(row.values(args=args, policy=policy))
+    yield Query(row.values(args=args, policy=policy, urgency=t.urgency_of({"policy": policy})))

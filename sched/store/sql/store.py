@@ -80,6 +80,7 @@ lazy from rota.sched.store.sql import (
     streams,
     submit,
     sweep,
+    urgent,
 )
 lazy from rota.sched.store.transaction import Transaction
 lazy from rota.sched.store.views import Row
@@ -444,6 +445,10 @@ class SqlStore(Base):
     cost_arguments = static(lambda: admission.cost_arguments)
     withdraw_groups = method(lambda: admission.withdraw_groups)
     next_starts = method(lambda: admission.next_starts)
+
+    urgent_lanes = method(lambda: urgent.urgent_lanes)
+    urgent_rooms = method(lambda: urgent.urgent_rooms)
+    urgent_groups = static(lambda: urgent.urgent_groups)
 
     react = method(lambda: redrive.react)
     redrive = method(lambda: redrive.redrive)

@@ -255,6 +255,7 @@ def job_row(job: NewJob, now: str) -> dict[str, Any]:
         "paused": False,
         "version": 1,
     }
+    row["urgency"] = t.urgency_of(row)
     if isinstance(job.when, Once):
         tick = rfc3339(job.when.at) if job.when.at else shifted(now, job.when.after or 0.0)
         start = None if job.waits_for else max(tick, now)

@@ -9,7 +9,7 @@ A change here needs a migration, too (docs/contributing/compatibility.md).
 
 import hashlib
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 import sqlalchemy as sa
@@ -18,6 +18,7 @@ from rota.sched.model.job import INHERITED
 from rota.sched.model.limits import GATES_LIMIT
 from rota.sched.model.run import Run
 from rota.sched.model.states import is_admitted, states_that
+from rota.sched.model.urgent import priority_of
 from sqlalchemy.dialects.mysql import LONGTEXT
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.access import Right
@@ -167,6 +168,18 @@ def _by_tenant(table: str, *columns: str) -> sa.Index:
     return sa.Index(f"rota_{table}_tenant", "tenant", *columns, sqlite_where=sa.text("tenant is not null"))
 
 
+def urgency_of(row: Mapping[str, Any]) -> int | None:
+    """The column `urgency` of a job or run: its priority, unless that is 0 or the run has ended."""
+    return None if row.get("ended_at") else priority_of(row.get("policy")) or None
+
+
+def _by_urgency(table: str, *columns: str) -> tuple[sa.Column[int], sa.Index]:
+    """The column `urgency`, which each insert fills, and its index. An update of `policy` has to set it, too."""
+    column = sa.Column("urgency", sa.Integer(), default=lambda context: urgency_of(context.get_current_parameters()))
+    where = sa.text("urgency is not null")
+    return column, sa.Index(f"rota_{table}_urgent", "urgency", "queue", *columns, sqlite_where=where)
+
+
 def _except(names: Iterable[str], others: str) -> str:
     return " ".join(name for name in names if name not in others.split())
 
@@ -178,6 +191,7 @@ job = _table(
     _JOB_REQUIRED,
     f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left zone_data ahead"
     " members_paused changes needs missed runs next_run_at waits_for name_scope calendar",
+    *_by_urgency("job", "is_schedule", "paused", "next_run_at"),
     _by_tenant("job", "id"),
     sa.Index("rota_job_calendar", "calendar", "id", sqlite_where=sa.text("calendar is not null")),
     sa.Index("rota_job_due", "queue", "is_schedule", "paused", "waits_for", "next_run_at"),
@@ -202,6 +216,7 @@ run = _table(
     sa.Index("rota_run_state", "state", "ended_at"),
     sa.Index("rota_run_ended", "ended_at"),
     sa.Index("rota_run_held", "waits_for", "limits", "due_at"),
+    *_by_urgency("run", "ready_at", "waits_for"),
     _by_tenant("run", "scheduled_for", "job_id"),
 )
 """Live, dead and ended runs."""
@@ -366,6 +381,11 @@ LIVE_OR_DEAD = sa.or_(run.c.ended_at.is_(None), run.c.state == "dead")
 def of_run(table: sa.Table, key: RunKey) -> sa.ColumnElement[bool]:
     """The condition that a row of a table belongs to this run."""
     return sa.and_(table.c.job_id == key.job_id, table.c.scheduled_for == key.scheduled_for)
+
+
+def in_group(limits: str, priority: int) -> sa.ColumnElement[bool]:
+    """The condition that a held run belongs to this `HeldGroup`."""
+    return (run.c.limits == limits) & (sa.func.coalesce(run.c.urgency, 0) == priority)
 
 
 def job_is_waiting(columns: Any) -> sa.ColumnElement[bool]:

@@ -293,7 +293,7 @@ def test_the_number_of_held_runs_does_not_slow_down_the_next_start(house):
         house.sql("analyze rota.run")
         lanes = Plan(house, _alone(admission.GROUPS, {"most": 500, "after": ""}))
         admit = Plan(
-            house, _alone(admission.ADMIT, {"member": member, "groups": [gates], "numbers": [10], "paced": []})
+            house, _alone(admission.ADMIT, {"member": member, "groups": [gates], "numbers": [10], "priorities": [0], "paced": []})
         )
         assert admit.root["Actual Rows"] == 10
         for plan in (lanes, admit):
@@ -314,11 +314,12 @@ def test_statistics_without_held_runs_do_not_slow_down_their_start(house, left):
     for each in groups:
         house.sql(HOLD, each, 1, 50)
     take = {"member": house.join(), "groups": groups, "numbers": [1] * len(groups), "paced": []}
+    take["priorities"] = [0] * len(groups)
     statements = {
         admission.GROUPS: {"most": 2},
         admission.BETWEEN: {"low": "", "high": "]", "most": 5},
         admission.GROUPS_IN: {"gates": groups, "most": 2},
-        admission.AHEAD: {"limits": groups[0], "due_at": "infinity", "most": 2},
+        admission.AHEAD: {"limits": groups[0], "due_at": "infinity", "most": 2, "priority": 0},
         admission.ADMIT: take,
         admission.PROBE: take,
         admission.IN_TURN: take,

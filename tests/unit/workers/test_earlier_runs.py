@@ -21,7 +21,7 @@ class Worker:
         self.link = ScriptedLink(earlier_runs=lambda *args: [self._earlier() for _ in range(min(supply, args[-1]))])
         self.earlier = earlier_runs.EarlierRuns(AnyStore(), self.link, self.inbox, ["work"])
         self.plain = [RunKey(new_job_id(), TICK) for _ in range(1000)]
-        self.inbox.extend("mail", [DeliveredRun(object(), Work(*key, 1), key, "mail", 0.0) for key in self.plain])
+        self.inbox.extend("mail", [DeliveredRun(object(), Work(*key, 1), key, "mail", 2000.0) for key in self.plain])
 
     def _earlier(self):
         return Dispatch(2, new_job_id(), TICK, "mail", "work", None)

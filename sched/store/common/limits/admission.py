@@ -12,6 +12,7 @@ from rota.sched.model.limits.cost import cost_of, costly
 from rota.sched.model.limits.gates import JOB, SWEPT, barrier_of, barrier_owner
 from rota.sched.model.limits.groups import Slot, gates_in
 from rota.sched.model.limits.pace import MOMENT, rated
+from rota.sched.model.urgent import priority_of
 from rota.sched.store.common.clean_ups import live_clean_ups
 from rota.sched.store.common.limits.renew_gates import without_outdated
 from rota.sched.store.transaction import Steps, transaction
@@ -55,13 +56,14 @@ def limits_of(
 
 
 def _costs(
-    store: Store, limits: Mapping[str, StoredLimit], gates: Iterable[str], most: int | None
+    store: Store, limits: Mapping[str, StoredLimit], gates: Iterable[str], most: int | None, priority: int = 0
 ) -> Steps[dict[str, list[float]]]:
     """The costs of the runs that `Store.cost_arguments` finds, for each of these gates that has a limit with a cost."""
     counted = {each: limit for each in gates if (limit := costly(limits, each))}
     costs: dict[str, list[float]] = {each: [] for each in counted}
     if counted:
-        for each, handler, args in (yield from store.cost_arguments([*counted], most and max(1, most // len(counted)))):
+        rows = yield from store.cost_arguments([*counted], most and max(1, most // len(counted)), priority)
+        for each, handler, args in rows:
             costs[each].append(cost_of(counted[each], handler, args))
     return costs
 
@@ -76,10 +78,13 @@ def groups_with_costs(
     store: Store, limits: Mapping[str, StoredLimit], groups: Sequence[HeldGroup]
 ) -> Steps[list[HeldGroup]]:
     """Adds `costs` to the groups that have some, and counts only the runs whose costs it has read."""
-    costs = yield from _costs(store, limits, (group.limits for group in groups), _COSTS)
+    costs = {}
+    for priority in {group.priority for group in groups}:
+        gates = (group.limits for group in groups if group.priority == priority)
+        costs[priority] = yield from _costs(store, limits, gates, _COSTS, priority)
     return [
         group
-        if (own := costs.get(group.limits)) is None
+        if (own := costs[group.priority].get(group.limits)) is None
         else group._replace(held=min(group.held, len(own)), costs=(*own,))
         for group in groups
     ]
@@ -150,12 +155,12 @@ def add_waits(store: Store, runs: Iterable[Row]) -> Steps[None]:
     """Like `add_causes` for the held runs among these, and also counts the runs that are `ahead` of each."""
     held = [run for run in runs if run["state"] == "held"]
     yield from add_causes(store, held)
-    latest: dict[str, int] = {}
+    latest: dict[tuple[str, int], int] = {}
     for n, run in enumerate(sorted(held, key=lambda run: run["due_at"])):
-        gates = json.dumps(run["limits"], ensure_ascii=False)
-        asks = n < _EXACT or gates not in latest
-        latest[gates] = (yield from store.ahead(gates, run["due_at"], COUNTED)) if asks else latest[gates] + 1
-        run["waits"]["ahead"] = min(latest[gates], COUNTED)
+        group = gates, priority = json.dumps(run["limits"], ensure_ascii=False), priority_of(run.get("policy"))
+        asks = n < _EXACT or group not in latest
+        latest[group] = (yield from store.ahead(gates, run["due_at"], COUNTED, priority)) if asks else latest[group] + 1
+        run["waits"]["ahead"] = min(latest[group], COUNTED)
 
 
 def add_causes(store: Store, held: list[Row]) -> Steps[None]:

@@ -13,6 +13,8 @@ If a line is long, `look` reads only a *window* of it: the groups after the one 
 If few groups of a window can start, for example because their keys are paused, the next call reads the next window, and
 so scans the line. Meanwhile, free room goes to the groups in which a run was recently held or started. So a healthy key
 does not wait for a scan over thousands of paused keys.
+
+Groups with urgent runs do not wait for a window, nor for their queue to drop below its cap. `look` reads them separately.
 """
 
 from collections import defaultdict
@@ -24,9 +26,10 @@ from typing import NamedTuple
 from rota.sched.base.chance import CHANCE, Chance
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.limits import JOB, StoredLimit
-from rota.sched.model.limits.admission import AGAIN, LineName, Turns, Window, plan
+from rota.sched.model.limits.admission import AGAIN, LineName, Starts, Turns, Window, plan
 from rota.sched.model.limits.gauge import measure
 from rota.sched.model.limits.groups import TENANT, HeldGroup, Slot, gates_in, place_of, queue_in, shared_in
+from rota.sched.model.urgent import PRIORITIES, UrgentLane
 from rota.sched.store.common.limits.admission import groups_with_costs, limits_of, may_start, slots_with_costs
 from rota.sched.store.common.limits.shared_queues import SharedQueues
 lazy from rota.sched.store.protocol import Store
@@ -47,6 +50,8 @@ _RECENT = 50
 
 These groups get the room that a window leaves unused.
 """
+_COUNTED = 10_000
+"""A scheduler counts the starts of at most this many keys with urgent runs."""
 
 
 @dataclass
@@ -70,6 +75,9 @@ class Bookmarks:
     """
     arrived: list[str] = field(default_factory=list)
     started: list[str] = field(default_factory=list)
+    urgent: dict[int, str] = field(default_factory=lambda: dict.fromkeys(PRIORITIES, ""))
+    """For each priority, the gates after which the next look reads its groups."""
+    starts: Starts = field(default_factory=dict)
     queues: SharedQueues = field(default_factory=SharedQueues)
     chance: Chance = CHANCE
 
@@ -156,16 +164,19 @@ def _latest_turn(limits: Mapping[str, StoredLimit], states: Mapping[str, Mapping
 def look(  # noqa: PLR0913 - each is an input of the decision
     store: Store, marks: Bookmarks, queues: Collection[str], now: datetime, most: int, *, dry: bool = False
 ) -> Steps[Turns]:
-    """Decides which held runs start now, at most `most`. Skips runs whose queue is not in `queues`.
+    """Decides which held runs start now, at most `most`. Of other queues than `queues`, only urgent runs start.
 
     dry: the caller starts no runs. If some could start, the next look finds them again.
     """
     sections = yield from _sections(store)
     marks.any_held = bool(sections)
+    any_closed = any(queue_in(section.known[0]) not in queues for section in sections)
+    urgent, after = (yield from _urgent(store, marks)) if any_closed else ([], marks.urgent)
     sections = [section for section in sections if queue_in(section.known[0]) in queues]
-    if not sections:
+    if not (sections or urgent):
+        marks.urgent = after
         return Turns({}, {}, AGAIN)
-    limits = yield from limits_of(store, (section.known[0] for section in sections))
+    limits = yield from limits_of(store, [*(section.known[0] for section in sections), *urgent])
     slots = yield from _slots(store, marks.queues, sections, limits, now, dry=dry)
     slots = yield from slots_with_costs(store, limits, slots)
     sections = [section for section in sections if queue_in(section.known[0]) not in marks.queues.yielding]
@@ -198,24 +209,53 @@ def look(  # noqa: PLR0913 - each is an input of the decision
 
     in_windows = [gates for part in long.values() for gates in part.gates]
     spares = [gates for part in long.values() for gates in part.spare]
+    if long and not any_closed:
+        urgent, after = yield from _urgent(store, marks)
+    short = [*dict.fromkeys([*short, *(gates for gates in urgent if queue_in(gates) not in marks.queues.yielding)])]
     limits = yield from limits_of(store, [*short, *in_windows, *spares], limits)
     weights = (rule.get("weight", 1) for limit in limits.values() for rule in limit.own.get("keys", {}).values())
-    groups: dict[str, HeldGroup] = {}
+    groups: dict[tuple[str, int], HeldGroup] = {}
     for some, count in (([*full, *in_windows], max(weights, default=1) + 1), ([*short, *spares], most)):
-        groups |= {group.limits: group for group in ((yield from store.held_in(some, count)) if some else ())}
-    waiting = [groups.pop(head) for head in full if head in groups]
-    ready = yield from may_start(store, list(groups.values()))
-    free = {group.limits: group for group in (yield from groups_with_costs(store, limits, ready))}
+        read = (yield from store.held_in(some, count)) if some else ()
+        groups |= {(group.limits, group.priority): group for group in read}
+    waiting = [groups.pop(key) for key in [*groups] if key[0] in full]
+    ready = yield from may_start(store, (yield from _within_caps(store, groups.values(), queues)))
+    free: defaultdict[str, list[HeldGroup]] = defaultdict(list)
+    for group in (yield from groups_with_costs(store, limits, ready)):
+        free[group.limits].append(group)
 
     def among(gates: Iterable[str]) -> list[HeldGroup]:
-        return [free[each] for each in gates if each in free]
+        return [group for each in gates for group in free[each]]
 
     windows = [Window(name, among(part.gates), among(part.spare), marks.enough) for name, part in long.items()]
     whole = [*waiting, *among(short)]
-    turns = plan(limits, slots, whole, now, most, windows=windows, weights=marks.queues.weights, chance=marks.chance)
+    turns = plan(limits, slots, whole, now, most, windows=windows, weights=marks.queues.weights, chance=marks.chance, starts=marks.starts)
     if dry and (turns.take or not most):
         return turns
+    marks.urgent, marks.starts = after, dict([*(turns.starts or {}).items()][-_COUNTED:])
+    if any(after.values()):
+        turns = turns._replace(wait=min(turns.wait, marks.scan_pause))
     return _move_on(marks, long, limits, turns)
+
+
+def _urgent(store: Store, marks: Bookmarks) -> Steps[tuple[list[str], dict[int, str]]]:
+    """The gates of a window of groups for each priority, and the next value of `marks.urgent`."""
+    found: dict[int, list[str]] = {priority: [] for priority in PRIORITIES}
+    for priority, gates in (yield from store.urgent_groups(marks.urgent, marks.window)):
+        found[priority].append(gates)
+    after = {priority: some[-1] if len(some) == marks.window else "" for priority, some in found.items()}
+    return [gates for some in found.values() for gates in some], after
+
+
+def _within_caps(store: Store, groups: Collection[HeldGroup], queues: Collection[str]) -> Steps[list[HeldGroup]]:
+    """The groups of `queues`, and of other queues as many urgent runs as their lanes have room for."""
+    found = [group for group in groups if group.queue in queues]
+    if others := [group for group in groups if group.priority and group.queue not in queues]:
+        rooms = yield from store.urgent_rooms({UrgentLane(group.queue, group.priority) for group in others})
+        for group in others:
+            if room := rooms.get(UrgentLane(group.queue, group.priority)):
+                found.append(group._replace(held=min(group.held, room)))
+    return found
 
 
 def free_room(store: Store, names: Collection[str], now: datetime) -> Steps[dict[str, int]]:

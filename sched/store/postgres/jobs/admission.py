@@ -31,6 +31,7 @@ from rota.sched.store.postgres.fragments import (
     array,
     gates,
     kinds,
+    any_priority,
     quoted,
     state_that,
     tick,
@@ -50,10 +51,16 @@ where limits is not null and waits_for is null and ready_at is null and {state_t
 group by 1, 2
 """
 
+_PRIORITY = any_priority("r")
+
+# Counts the runs of each priority, up to the highest that these gates have.
 _COUNTED = f"""
-select g.limits, x.held, {tick("x.since")} from g cross join lateral (
+select g.limits, x.held, {tick("x.since")}, p.priority from g cross join lateral generate_series(0, (
+  select {_PRIORITY} from rota.run r where r.{HELD} and r.limits = g.limits order by 1 desc limit 1)) p(priority)
+cross join lateral (
   select count(*)::int as held, min(due_at) as since from (
-    select due_at from rota.run r where r.{HELD} and r.limits = g.limits order by r.due_at limit %(most)s) r) x
+    select due_at from rota.run r where r.{HELD} and r.limits = g.limits and {_PRIORITY} = p.priority
+    order by r.due_at limit %(most)s) r) x
 where x.held > 0
 """
 
@@ -95,7 +102,8 @@ GROUPS_IN = f"with g(limits) as (select unnest(%(gates)s::text[])) {_COUNTED}"
 
 HELD_ARGUMENTS = f"""
 select g.limits, r.handler, {NUMBERS} from unnest(%(gates)s::text[]) g(limits) cross join lateral (
-  select handler, args, due_at from rota.run r where r.{HELD} and r.limits = g.limits order by r.due_at limit %(most)s) r
+  select handler, args, due_at from rota.run r where r.{HELD} and r.limits = g.limits and {_PRIORITY} = %(priority)s
+  order by r.due_at limit %(most)s) r
 order by r.due_at
 """
 PUBLISHED_ARGUMENTS = f"""
@@ -120,7 +128,7 @@ update rota.limits l set gauge_state = x.state from jsonb_each(%(states)s) x(nam
 
 AHEAD = f"""
 select count(*) from (
-  select from rota.run r where r.{HELD} and limits = %(limits)s and due_at < %(due_at)s limit %(most)s) x
+  select from rota.run r where r.{HELD} and limits = %(limits)s and {_PRIORITY} = %(priority)s and due_at < %(due_at)s limit %(most)s) x
 """
 
 # Locks jobs whose runs must not overlap, before one of their held runs starts. Returns the jobs that it could lock, and
@@ -140,7 +148,7 @@ where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or begun_at 
 """
 
 
-def _admit(order: str) -> str:
+def _admit(order: str, which: str = f"{_PRIORITY} = g.priority") -> str:
     """SQL that starts the first runs of the given groups, in this `order`.
 
     It sets `claimed_at` to now, because the search for stuck runs skips old claims (ALIVE in fragments.py). If the
@@ -155,9 +163,9 @@ with {LIVE_MEMBER},
 next as materialized (
   select r.*, j.paused or {IS_NOTED} as paused,
     coalesce(j.alone, strpos(r.limits, '["{JOB}' || r.id) > 0) as alone
-  from me cross join unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
+  from me cross join unnest(%(groups)s::text[], %(numbers)s::int[], %(priorities)s::int[]) g(limits, n, priority) cross join lateral (
     select ctid as place, job_id, job_id as id, scheduled_for, queue, handler, tenant, args, predecessor, limits from rota.run r
-    where r.{HELD} and r.limits = g.limits and {FREE}
+    where r.{HELD} and r.limits = g.limits and {which} and {FREE}
     order by {order} limit g.n) r
   left join lateral (select j.paused, {ALONE} as alone from rota.job j where j.id = r.id offset 0) j on true
 ),
@@ -175,7 +183,7 @@ returning x.limits, dispatch, job_id::text, {tick("scheduled_for")}, queue, left
 
 
 ADMIT, PROBE = _admit("r.due_at"), _admit("r.begun_at nulls first, r.due_at")
-IN_TURN = _admit("r.begun_at is null, r.due_at")
+IN_TURN = _admit("r.begun_at is null, r.due_at", "true")
 """For runs that must not overlap. One that has begun goes on first, although a sleep has made it due later."""
 
 
@@ -183,9 +191,13 @@ def occupied() -> Steps[list[Slot]]:
     return [Slot(*row) for row in (yield Query(SLOTS))]
 
 
+def _group(limits: str, held: int, since: str, level: int) -> HeldGroup:
+    return HeldGroup(limits, held, since, priority=level)
+
+
 def held_groups(most: int) -> Steps[list[HeldGroup]]:
     paused = [HeldGroup(*row)._replace(paused=True) for row in (yield Query(PAUSED_GROUPS, {"most": most}))]
-    return [HeldGroup(*row) for row in (yield Query(GROUPS, {"most": most}))] + paused
+    return [_group(*row) for row in (yield Query(GROUPS, {"most": most}))] + paused
 
 
 def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
@@ -193,19 +205,20 @@ def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
 
 
 def held_in(gates: Sequence[str], most: int) -> Steps[list[HeldGroup]]:
-    return [HeldGroup(*row) for row in (yield Query(GROUPS_IN, {"gates": quoted(gates), "most": most}))]
+    return [_group(*row) for row in (yield Query(GROUPS_IN, {"gates": quoted(gates), "most": most}))]
 
 
-def cost_arguments(gates: Sequence[str], most: int | None) -> Steps[list[tuple[str, str, str | None]]]:
-    return list((yield Query(HELD_ARGUMENTS if most else PUBLISHED_ARGUMENTS, {"gates": quoted(gates), "most": most})))
+def cost_arguments(gates: Sequence[str], most: int | None, priority: int) -> Steps[list[tuple[str, str, str | None]]]:
+    params = {"gates": quoted(gates), "most": most, "priority": priority}
+    return list((yield Query(HELD_ARGUMENTS if most else PUBLISHED_ARGUMENTS, params)))
 
 
 def withdraw_groups(name: str, gates: Sequence[str]) -> Steps[None]:  # noqa: ARG001 - the gates have the name
     yield Query(WITHDRAW_GROUPS, {"gates": list(gates)})
 
 
-def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
-    return first_value(AHEAD, {"limits": limits, "due_at": due_at, "most": most})
+def ahead(limits: str, due_at: str, most: int, priority: int) -> Steps[int]:
+    return first_value(AHEAD, {"limits": limits, "due_at": due_at, "most": most, "priority": priority})
 
 
 def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
@@ -222,8 +235,9 @@ def admit(  # noqa: PLR0913, PLR0917 - as `LaneStore` declares it
     rows = []
     ways = {group: IN_TURN if group.begun else PROBE if group in turns.probes else ADMIT for group in turns.take}
     for statement in (ADMIT, PROBE, IN_TURN):
-        if take := {group.limits: n for group, n in turns.take.items() if ways[group] is statement}:
-            params = {"member": member, "groups": quoted(take), "numbers": array(take.values())}
+        if take := {group: n for group, n in turns.take.items() if ways[group] is statement}:
+            params = {"member": member, "groups": quoted(each.limits for each in take), "numbers": array(take.values())}
+            params["priorities"] = array(each.priority for each in take)
             rows += yield Query(statement, params | {"paced": quoted(turns.paced)})
     given = {Dispatch(number, *run): limits for limits, number, *run, _ in rows if number}
     paused = yield from hold_paused([Dispatch(*run) for _, *run, doubtful in rows if doubtful and run[0]])

@@ -12,13 +12,14 @@ the whole database at commit. It names the queue of the job, so that a claim cos
 submit may read `wakes_at` just before the scheduler falls asleep. It then sends no NOTIFY, but the next poll finds the job.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 from functools import cache, lru_cache
 
 from rota.sched.base.errors import Superseded
 from rota.sched.base.sizes import HIGHEST_LIMIT
 from rota.sched.model.attempts import Dispatch
+from rota.sched.model.urgent import Rooms
 from rota.sched.store.lane_store import START, Hint, Most, Poll, Taken, Walk
 from rota.sched.store.postgres.fragments import (
     HELD,
@@ -30,6 +31,7 @@ from rota.sched.store.postgres.fragments import (
     alone,
     array,
     gates,
+    is_urgent,
     job_gate,
     kinds,
     quoted,
@@ -40,6 +42,7 @@ from rota.sched.store.postgres.jobs.limits import RENEWAL
 from rota.sched.store.postgres.jobs.notifications import hint_kind
 from rota.sched.store.postgres.jobs.order import GIVE_TURNS
 from rota.sched.store.postgres.jobs.overlap import NO_OWN_RUN
+from rota.sched.store.postgres.jobs.urgent import DUE_JOB, LANES, READY_RUN, lane_arrays
 from rota.sched.store.transaction import Query, Rows, Steps
 
 DISPATCH = f"dispatch, job_id::text, {tick('scheduled_for')}, queue, left(handler, 100), left(tenant, 100)"
@@ -130,26 +133,32 @@ _HAS_ROOM = f"""cardinality(%(roomy)s::text[]) > 0 and gone.predecessor is null
 
 _ANY_LIMIT = "exists (select from rota.limits)"
 
+_DUE_JOB = f"""j.part = lane.part and j.queue = lane.queue and j.schedule is null and not j.paused
+      and j.next_run_at >= lane.low and j.next_run_at <= now()
+      and ({is_urgent("j")} and lane.queue = any(%(crowded)s::text[])) is not true"""
+
 
 @cache
-def claim_text(*, limits: bool) -> str:
+def claim_text(*, limits: bool, urgent: bool = False) -> str:
     """CLAIM, which turns due jobs into runs. Without `limits`, it takes nothing if the store has a limit.
 
     The index job_due serves each lane, and no lane is read beyond its limit. A claim copies the arguments, so it also
     stops when their total size reaches HIGHEST_LIMIT bytes. The last two columns say whether it has stopped for that reason,
     and whether the store has a limit. The dispatch numbers follow the due times, because the scheduler publishes by those numbers.
+
+    With `urgent`, it reads urgent lanes. Without, it leaves out the urgent jobs of the `crowded` queues.
     """
+    lanes, most = (LANES, "lane.room") if urgent else (f"{_LANES} lane(part, queue, low)", "%(per_lane)s")
     its_gates = gates("gone", "id", "false", batch=True) if limits else job_gate("gone", "id", "false")
     return f"""
 with {LIVE_MEMBER},
 due as materialized (
   select d.id, d.size, sum(d.size) over (rows unbounded preceding) as total
-  from me cross join {_LANES} lane(part, queue, low) cross join lateral (
+  from me cross join {lanes} cross join lateral (
     select j.id, pg_column_size(j.args) as size from rota.job j
-    where j.part = lane.part and j.queue = lane.queue and j.schedule is null and not j.paused
-      and j.next_run_at >= lane.low and j.next_run_at <= now()
+    where {DUE_JOB if urgent else _DUE_JOB}
       and lane.queue <> all(array(select name from rota.queue where paused))
-    order by j.next_run_at limit %(per_lane)s for update skip locked) d
+    order by j.next_run_at limit {most} for update skip locked) d
   {"" if limits else f"where not {_ANY_LIMIT}"}
   limit %(limit)s
 ),
@@ -176,14 +185,14 @@ from me left join live on true
 # This also moves an old `claimed_at` forward, because the search for stuck runs skips old claims (ALIVE in
 # fragments.py). A new run can have an old `claimed_at` if an update created it in a caller's transaction that committed
 # late. After a sleep, a run's claim counts from the end of its wait.
-READY = f"""
+def _ready(lanes: str, where: str, most: str) -> str:
+    return f"""
 with {LIVE_MEMBER},
 ready as materialized (
-  select r.* from me cross join {_LANES} lane(part, queue, low) cross join lateral (
+  select r.* from me cross join {lanes} cross join lateral (
     select job_id as id, scheduled_for as tick, ready_at, queue, handler, tenant, args, predecessor from rota.run r
-    where r.part = lane.part and r.queue = lane.queue and r.ready_at >= lane.low and r.ready_at <= now()
-      and r.{PENDING}
-    order by r.ready_at limit %(per_lane)s for update skip locked) r
+    where {where}
+    order by r.ready_at limit {most} for update skip locked) r
   limit %(limit)s
 ),
 {kinds("ready")},
@@ -200,6 +209,14 @@ given as (
 )
 select now(), was_ready, limits, {DISPATCH}, false, {_ANY_LIMIT} from me left join given on true
 """
+
+
+READY = _ready(
+    f"{_LANES} lane(part, queue, low)",
+    f"r.part = lane.part and r.queue = lane.queue and r.ready_at >= lane.low and r.ready_at <= now() and r.{PENDING}",
+    "%(per_lane)s",
+)
+URGENT_READY = _ready(LANES, READY_RUN, "lane.room")
 
 
 def give_turns(parts: Sequence[int], closed: Collection[str]) -> Steps[list[Hint]]:
@@ -238,8 +255,17 @@ def take_ready(member: int, walk: Walk, most: Most) -> Steps[Taken]:
     return _take(READY, member, walk, most, ())
 
 
+def take_urgent(member: int, rooms: Rooms, *, ready: bool) -> Steps[Taken]:
+    params = {"member": member, "limit": sum(rooms.values()), "roomy": "{}", **lane_arrays(rooms)}
+    return _taken(URGENT_READY if ready else claim_text(limits=True, urgent=True), member, params)
+
+
 def _take(statement: str, member: int, walk: Walk, most: Most, roomy: Collection[str]) -> Steps[Taken]:
-    params = {"member": member, **most._asdict(), "roomy": quoted(roomy), **_lanes(walk)}
+    params = {"member": member, **most._asdict(), "crowded": quoted(most.crowded), "roomy": quoted(roomy)}
+    return _taken(statement, member, params | _lanes(walk))
+
+
+def _taken(statement: str, member: int, params: Mapping[str, object]) -> Steps[Taken]:
     rows = if_live(member, (yield Query(statement, params)))
     now, *_, full, any_limit = rows[0]
     runs = [(Dispatch(*run), due_at) for _, due_at, _, *run, _, _ in rows if due_at is not None]

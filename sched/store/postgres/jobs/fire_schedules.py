@@ -18,6 +18,7 @@ from rota.sched.model.attempts import Dispatch
 from rota.sched.model.backfill import GIVE_WAY
 from rota.sched.model.planning import Beside, Due, TickPlan, own_calendar, replaced_by, takes_turns
 from rota.sched.model.states import follows_claim, is_admitted
+from rota.sched.model.urgent import Rooms
 from rota.sched.store.common.calendars import read_calendars
 from rota.sched.store.common.needs.graph import cancel_children
 from rota.sched.store.lane_store import Advanced, Lane, Walk
@@ -47,7 +48,8 @@ from rota.sched.store.postgres.jobs import pauses
 from rota.sched.store.postgres.jobs.changes import CANCEL_RUNS
 from rota.sched.store.postgres.jobs.claim import DISPATCH, expires, if_live
 from rota.sched.store.postgres.jobs.overlap import HAS_TURN, NO_OWN_RUN
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.postgres.jobs.urgent import DUE_SCHEDULE, LANES, lane_arrays
+from rota.sched.store.transaction import Query, Rows, Steps
 from rota.sched.store.values import Fired
 lazy from rota.sched.store.postgres.jobs.base import Base
 
@@ -63,6 +65,13 @@ select now(), due.* from me left join (
       and j.next_run_at >= lane.low and j.next_run_at <= now()
     order by j.next_run_at limit %(limit)s for update skip locked) j
   limit %(limit)s) due on true
+"""
+URGENT = f"""
+with {LIVE_MEMBER}
+select now(), due.* from me left join (
+  select {_DUE} from {LANES} cross join lateral (
+    select * from rota.job j where {DUE_SCHEDULE} order by j.next_run_at limit lane.room for update skip locked) j
+  ) due on true
 """
 FREE = f"""
 select {_DUE} from rota.job j
@@ -172,7 +181,24 @@ where r.job_id = %(id)s and r.scheduled_for = x.tick and r.{state_that(follows_c
 def advance_schedules(  # noqa: PLR0913 - as `LaneStore` declares it
     store: Base, member: int, parts: Sequence[int], walk: Walk, limit: int, *, any_free: bool
 ) -> Steps[Advanced]:
-    plan, due = yield from _due(store, member, parts, walk, limit, any_free=any_free)
+    params = {
+        "member": member,
+        "parts": array(parts),
+        "queues": quoted(walk.queues),
+        "lows": [low.isoformat() if low.year > 1 else "-infinity" for low in walk.lows],
+        "limit": limit,
+    }
+    rows = if_live(member, (yield Query(FIRE, params)))
+    return (yield from _advance(store, member, rows, (yield Query(FREE, params)) if any_free else []))
+
+
+def advance_urgent(store: Base, member: int, rooms: Rooms) -> Steps[Advanced]:
+    rows = if_live(member, (yield Query(URGENT, {"member": member, **lane_arrays(rooms)})))
+    return (yield from _advance(store, member, rows, []))
+
+
+def _advance(store: Base, member: int, rows: Rows, free: Rows) -> Steps[Advanced]:
+    plan, due = yield from _plan(store, rows, free)
     cancelled, fired = 0, []
     if due is not None:
         cancelled = yield from _cancel_replaced(store, plan)
@@ -186,22 +212,10 @@ def advance_schedules(  # noqa: PLR0913 - as `LaneStore` declares it
     return Advanced(plan.now, result, due, any_held=len(fired) < len(plan.fired))
 
 
-def _due(  # noqa: PLR0913 - those of `advance_schedules`
-    store: Base, member: int, parts: Sequence[int], walk: Walk, limit: int, *, any_free: bool
-) -> Steps[tuple[TickPlan, list[tuple[Lane, datetime]] | None]]:
-    """Locks due schedules and plans their ticks. Also returns `Advanced.due`."""
-    params = {
-        "member": member,
-        "parts": array(parts),
-        "queues": quoted(walk.queues),
-        "lows": [low.isoformat() if low.year > 1 else "-infinity" for low in walk.lows],
-        "limit": limit,
-    }
-    rows = if_live(member, (yield Query(FIRE, params)))
+def _plan(store: Base, rows: Rows, free: Rows) -> Steps[tuple[TickPlan, list[tuple[Lane, datetime]] | None]]:
+    """Plans the ticks of the locked schedules in the rows of FIRE and FREE. Also returns `Advanced.due`."""
     now, *_ = rows[0]
-    rows = [(queue, *rest) for _, queue, *rest in rows if queue is not None]
-    if any_free:
-        rows += yield Query(FREE, params)
+    rows = [*((queue, *rest) for _, queue, *rest in rows if queue is not None), *free]
     jobs, plan = [Due(*job) for _queue, _due_at, _waits, *job in rows], TickPlan(now)
     if names := {name for job in jobs if (name := own_calendar(job.schedule))}:
         calendars = yield from read_calendars(store, names)

@@ -16,6 +16,7 @@ from rota.sched.store.postgres.fragments import (
     alone,
     covers,
     gates,
+    any_priority,
     key_of,
     tick,
 )
@@ -100,8 +101,9 @@ select (select array[id::text, {tick("tick")}] from portion order by id, tick of
 _FIRST = ("00000000-0000-0000-0000-000000000000", "-infinity")
 
 OUTDATED = f"""
-select distinct x.limits from unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
-  select {_RUN} from rota.run r where r.{HELD} and r.limits = g.limits order by r.due_at limit g.n) x
+select distinct x.limits from unnest(%(groups)s::text[], %(numbers)s::int[], %(priorities)s::int[]) g(limits, n, priority) cross join lateral (
+  select {_RUN} from rota.run r where r.{HELD} and r.limits = g.limits and {any_priority("r")} = g.priority
+  order by r.due_at limit g.n) x
 where {_OUTDATED}
 """
 
@@ -170,5 +172,6 @@ def renew_gates(after: Sequence[str] | None, most: int) -> Steps[Progress]:
 
 
 def outdated(take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
-    rows = yield Query(OUTDATED, {"groups": [group.limits for group in take], "numbers": list(take.values())})
+    groups = {"groups": [group.limits for group in take], "priorities": [group.priority for group in take]}
+    rows = yield Query(OUTDATED, {**groups, "numbers": list(take.values())})
     return {limits for (limits,) in rows}
