@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import asdict
 from itertools import chain
-from typing import Any
+from typing import Annotated, Any
 
 import typer
 from rota.cli.common import command, still_paused
@@ -29,8 +29,10 @@ lazy from rota.sched.client.client import Client
 lazy from rota.sched.client.members import cancelling_families
 lazy from rota.sched.model.edits import Cancel, Cancelled, PauseResult
 lazy from rota.sched.model.filters import RUN_FILTERS
+lazy from rota.sched.model.limits.gates import ALL_QUEUES
 lazy from rota.sched.model.limits.held import is_paused
 lazy from rota.sched.model.names import find_handler
+lazy from rota.sched.model.policy import positive
 lazy from rota.sched.store.transaction import transaction
 
 IDS = {"ids": several("ID", "Jobs, by id, name or job key."), **REASON}
@@ -40,6 +42,7 @@ PAUSE = {
         "--members", "Include all jobs that the named jobs need or have called, even if others need them, too."
     ),
     "queue": repeated("A whole queue, including jobs that are submitted later. Repeatable.", "QUEUE"),
+    "everything": flag("--all", "All queues, including later ones. Pauses of single jobs and queues stay as they are."),
     "handler": text("All current jobs of a handler.", "HANDLER"),
     "tenant": text(
         "All current jobs of a tenant. With --handler, those that have both. With an ID, only that job.", "TENANT"
@@ -180,26 +183,69 @@ def _remaining(done: Cancelled) -> list[str]:
     "rota pause nightly-refresh --reason 'wrong customer'",
     "rota pause report-7 --members",
     "rota pause --queue mail --reason 'SMTP is down'",
-    options=PAUSE,
+    "rota pause --all --for 2h --except alerts",
+    options={
+        **PAUSE,
+        "span": text("With --all: the length of the pause. Default: until `rota resume --all`.", "D", "--for"),
+        "spared": Annotated[
+            list[str] | None,
+            typer.Option("--except", metavar="QUEUE", help="With --all: a queue that goes on. Repeatable."),
+        ],
+    },
 )
-def pause(client: Client, **which: Any) -> None:
-    """Pause jobs or a queue.
+def pause(client: Client, span: str | None, spared: list[str] | None, **which: Any) -> None:
+    """Pause jobs, a queue, or all queues.
 
     A job's own members and children are paused with it.
     No attempt starts until you resume them, even if its message is already in the broker. Running attempts continue. A
     later trigger ignores the pause of a job. So does a later redrive, unless the run was backfilled.
     """
-    _pause_or_resume("pause", client, **which)
+    if _means_all(which):
+        _pause_all(client, span, spared or [], which["reason"])
+    elif span is not None or spared:
+        raise UsageError(
+            "--for and --except need --all. To pause one queue for a time, use `rota limits pause queue:NAME`"
+        )
+    else:
+        _pause_or_resume("pause", client, **which)
 
 
-@command("rota resume nightly-refresh", "rota resume --queue mail", options=PAUSE)
+@command("rota resume nightly-refresh", "rota resume --queue mail", "rota resume --all", options=PAUSE)
 def resume(client: Client, **which: Any) -> None:
-    """Resume jobs or a queue.
+    """Resume jobs or a queue, or end the pause of all queues.
 
     The misfire policy of each schedule decides which of the missed ticks run. Late jobs that run once are due now. The members and
     children that were paused with a job are resumed with it. For a parent that was paused with --members, give --members again.
     """
-    _pause_or_resume("resume", client, **which)
+    if not _means_all(which):
+        _pause_or_resume("resume", client, **which)
+        return
+    was_paused = bool(_pause_of_all(client))
+    client.resume_all()
+    words = "resumed" if was_paused else "there was no `rota pause --all` to end"
+    output.report({"id": "all queues", "paused": False, "changed": was_paused}, f"all queues: {words}")
+
+
+def _means_all(which: dict[str, Any]) -> bool:
+    """Takes --all out of the options. Raises UsageError if they select something else, too."""
+    everything: bool = which.pop("everything")
+    if everything and any(value not in (None, False, []) for name, value in which.items() if name != "reason"):
+        raise UsageError("--all stands for all queues: leave out ids, --members, --queue, --handler and --tenant")
+    return everything
+
+
+def _pause_of_all(client: Client) -> dict[str, Any]:
+    return next(({**row} for row in client.limits() if row["name"] == ALL_QUEUES), {})
+
+
+def _pause_all(client: Client, span: str | None, spared: list[str], reason: str | None) -> None:
+    client.pause_all(positive(span, "--for"), except_queues=spared, reason=reason)
+    row = _pause_of_all(client)
+    until = f"{output.when(row['paused_until'])} UTC" if row.get("paused_until") else "`rota resume --all`"
+    words = f"{row['rules']}: paused until {until}" if row else "all queues: the pause has already ended"
+    output.report({"id": "all queues", "paused": bool(row), "until": row.get("paused_until"), "except": spared}, words)
+    for queue in sorted({*spared} - {each["name"] for each in client.status().queues}) if spared else ():
+        output.complain(f"there is no queue {queue!r} so far: check its spelling. `rota status` lists the queues")
 
 
 def _pause_or_resume(
@@ -208,7 +254,7 @@ def _pause_or_resume(
     members = which.pop("members")
     filters = given_keywords(which)
     if sum(bool(each) for each in (ids, queue, filters)) != 1:
-        raise UsageError("give ids, or --queue, or --handler or --tenant")
+        raise UsageError("give ids, or --queue, or --handler or --tenant, or --all")
     if members and not ids:
         raise UsageError(f"--members is for jobs that you name: give their ids, as in `rota {verb} JOB --members`")
     pausing = verb == "pause"

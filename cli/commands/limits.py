@@ -5,16 +5,17 @@ from typing import Annotated, Any
 
 import typer
 from rota.cli.common import add_group, command
-from rota.cli.options import MAY_BE_EMPTY, REASON, count, text
+from rota.cli.options import MAY_BE_EMPTY, REASON, count, repeated, text
 from rota.sched.base.durations import count_text
-from rota.sched.base.errors import Unreachable
+from rota.sched.base.errors import Unreachable, UsageError
 lazy from rota.cli.render import output
 lazy from rota.sched.client.client import Client
 lazy from rota.sched.client.explain.reasons import why_paused
 lazy from rota.sched.model.limits import key_text
 lazy from rota.sched.model.limits.gates import given_key
-lazy from rota.sched.model.policy import positive
+lazy from rota.sched.model.policy import given, positive
 lazy from rota.sched.store.views import Row
+lazy from rota.sched.timing.schedule import cron
 
 group = add_group("limits", "List limits, and change them without a deployment.")
 KEY = {
@@ -51,20 +52,29 @@ def list_(client: Client) -> None:
     "rota limits set stripe --running 50 --rate 10/s",
     "rota limits set queue:reports --running 2",
     "rota limits set stripe --key acme --weight 3",
+    "rota limits set tenant:acme --closed '* 2-3 * * sun' --tz Europe/Berlin",
     options={
         "running": count("Maximum number of concurrent runs."),
         "rate": text("Maximum rate of starts, such as 10/s, 100/m or 5/h.", "RATE"),
+        "open": repeated("Runs start only in the minutes that this names, such as '* 9-17 * * *'. Repeatable.", "CRON"),
+        "closed": repeated("No run starts in the minutes that this names. Repeatable.", "CRON"),
+        "tz": text("The time zone of --open and --closed. Default: UTC.", "ZONE"),
+        "calendar": text("--open and --closed name only minutes of this calendar's business days.", "NAME"),
         **KEY,
         "weight": count("The limit key's share: the runs that it starts per round-robin turn. Default: 1."),
     },
     group=group,
 )
-def set_(name: Name, client: Client, **rules: Any) -> None:
+def set_(name: Name, client: Client, tz: str | None, calendar: str | None, **rules: Any) -> None:
     """Set a limit, which also applies to waiting runs.
 
-    This overrides the numbers in the code. Runs that have started continue.
+    This overrides the numbers and hours in the code. Runs that have started continue.
     """
-    client.set_limit(name, **rules)
+    days = given({"tz": tz, "calendar": calendar})
+    hours = {which: cron(texts, **days) for which in ("open", "closed") if (texts := rules.pop(which))}
+    if days and not hours:
+        raise UsageError(f"--{min(days)} belongs to opening hours: give --open or --closed, too")
+    client.set_limit(name, **rules | hours)
     _report(client, name)
 
 
@@ -138,6 +148,8 @@ def _row(client: Client, name: str) -> Row:
 
 def _state(row: Row) -> str:
     if not row["paused"]:
+        if row.get("closed"):
+            return output.closed_text(row)
         if keys := row.get("paused_keys"):
             return f"{count_text(len(keys), 'key')} paused"
         return "testing whether the service is back" if row["trying"] else "holds runs" if row["held"] else "open"

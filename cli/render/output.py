@@ -258,6 +258,12 @@ def by_state(counts: Mapping[str, int]) -> str:
     return ", ".join(f"{number:,} {state}" for state, number in counts.items())
 
 
+def closed_text(limit: Mapping[str, Any]) -> str:
+    """Says until when a limit is closed."""
+    until = limit["closed_until"]
+    return f"closed until {when(until)} UTC" if until else f"closed, because {limit['closed_reason']}"
+
+
 def paused_text(by: str | None, at: str | None, reason: str | None) -> str:
     """Describes a pause: who paused it, when and why. There is no name if a scheduler paused the job."""
     named = f"paused by {by} since {when(at)} UTC" if by else "paused"

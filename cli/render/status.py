@@ -8,12 +8,12 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime
 
 from rich.text import Text
-from rota.cli.render.output import cut, duration, when, wrapped
+from rota.cli.render.output import closed_text, cut, duration, when, wrapped
 from rota.sched.base.ids import PARTITIONS, short
 from rota.sched.client.explain.reasons import why_paused
 from rota.sched.model import order
 from rota.sched.model.expect import overdue_text
-from rota.sched.model.limits import key_text
+from rota.sched.model.limits import ALL_QUEUES, key_text
 from rota.sched.model.order import behind_text, stuck_text
 from rota.sched.store.common.overdue import LISTED
 lazy from rota.sched.store.status import StatusView
@@ -22,6 +22,8 @@ ALWAYS = ("succeeded", "dead", "cancelled")
 """The outcomes that are shown even if their count is 0."""
 SHOWN = 3
 """The most overdue schedules, and the most stuck order keys, that are shown."""
+CLOSED = 10
+"""The most closed limits that are shown."""
 WIDTH = 98
 """The largest width that is used."""
 LEAST = 71
@@ -86,6 +88,8 @@ def picture(view: StatusView, rates: Rates | None = None, width: int = WIDTH, he
 
 def _head(view: StatusView) -> Text:
     state = Text("schedules are overdue", "bold red") if view.overdue else Text("healthy", "green")
+    if state.plain == "healthy" and view.standstill:
+        state = Text(view.standstill, "bold yellow")
     if view.degraded:
         state = Text("degraded: " + ", ".join(view.degraded), "bold red")
     owned = f"schedulers cover {view.partitions['owned'] / PARTITIONS:.0%} of jobs"
@@ -181,18 +185,27 @@ def _queues(view: StatusView, width: int) -> list[Text]:
 
 
 def _limits(view: StatusView, width: int) -> list[Text]:
-    """Lists the limits that keep runs waiting, or are paused."""
+    """Lists the limits that keep runs waiting, or are paused. Of the closed ones, it lists those that hold most runs."""
     name = width - 40
     form = f"{{:{name}}} {{:>9}} {{:>9}} {{:>19}}"
     lines = [Text(), Text(form.format("LIMIT", "ACTIVE", "HELD", "OLDEST SINCE"), "bold")]
-    for limit in view.limits:
-        if limit["held"] or limit["paused"] or limit["paused_keys"]:
+    closed = sorted((each for each in view.limits if each.get("closed")), key=lambda each: -each["held"])
+    others = [each for each in view.limits if not each.get("closed")]
+    for limit in (*others, *closed[:CLOSED]):
+        if limit["held"] or limit["paused"] or limit["paused_keys"] or limit.get("closed"):
             cells = (cut(limit["name"], name), limit["active"], limit["held"], when(limit["since"]) or "-")
             lines.append(Text(form.format(*cells), "yellow" if limit["paused"] else ""))
+        if limit["name"] == ALL_QUEUES:
+            until = f"{when(limit['paused_until'])} UTC" if limit["paused_until"] else "`rota resume --all`"
+            lines.append(Text(cut(f"  until {until}: {limit['rules']}", width), "yellow"))
+        if limit.get("closed"):
+            lines.append(Text(cut(f"  {closed_text(limit)}", width), "yellow"))
         if limit["paused"]:
             lines.append(Text(cut(f"  paused by {limit['paused_by']}{why_paused(limit)}", width), "yellow"))
         if keys := [key_text(each["key"]) for each in limit["paused_keys"]]:
             lines.append(Text(cut(f"  paused limit keys ({len(keys)}): {', '.join(keys[:width])}", width), "yellow"))
+    if closed[CLOSED:]:
+        lines.append(Text(f"  and {len(closed) - CLOSED} more closed limits: see `rota limits list`", "yellow"))
     return lines if len(lines) > 2 else []
 
 

@@ -74,7 +74,7 @@ class CalendarMethods(Base):
 
         Raises:
             NotFound: there is no such calendar.
-            Conflict: a schedule uses it, also a paused one.
+            Conflict: a schedule uses it, also a paused one, or the hours of a limit do.
         """
         check_own_name(name)
         yield from surely(

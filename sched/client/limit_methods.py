@@ -1,13 +1,19 @@
 """The methods of both clients that list and change limits."""
 
+from collections.abc import Iterable
+
+from rota.sched.base.arguments import quoted
+from rota.sched.base.errors import UsageError
+from rota.sched.base.ids import check_name
 from rota.sched.client.base import Base, request
 from rota.sched.client.plans import Plan
 lazy from rota.sched.client.members import outlasting_begun
 lazy from rota.sched.model.edits import Pause
-lazy from rota.sched.model.limits import EnforceLimits, PauseLimit, SetLimit, UnsetLimit, check_limit_name
+lazy from rota.sched.model.limits import ALL_QUEUES, EnforceLimits, PauseLimit, SetLimit, UnsetLimit, check_limit_name
 lazy from rota.sched.model.policy import Duration, positive
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.views import Filter, LimitRow
+lazy from rota.sched.timing.schedule import Schedule
 
 
 def _changing(store: Store, change: SetLimit | UnsetLimit | PauseLimit, connection: object | None) -> Plan[None]:
@@ -21,7 +27,7 @@ def _changing(store: Store, change: SetLimit | UnsetLimit | PauseLimit, connecti
 
 
 class LimitMethods(Base):
-    """The requests of `rota limits`."""
+    """The requests of `rota limits`, and of `rota pause --all`."""
 
     @request
     def limits(self) -> Plan[list[LimitRow]]:
@@ -36,6 +42,8 @@ class LimitMethods(Base):
         *,
         running: int | None = None,
         rate: float | str | None = None,
+        open: Schedule | None = None,  # noqa: A002 - the opposite of closed
+        closed: Schedule | None = None,
         key: str | None = None,
         weight: int | None = None,
         connection: object | None = None,
@@ -48,16 +56,17 @@ class LimitMethods(Base):
             name: the name of a limit in the code, `queue:QUEUE` or `tenant:TENANT`.
             running: the most runs at a time.
             rate: the most starts, such as "10/s".
+            open, closed: the opening hours of the whole limit, as for `Limit`.
             key: set the rules only for this limit key. "" stands for the runs without one.
             weight: the runs that this limit key starts in each of its turns.
             connection: changes the limit in a transaction of yours, as for `submit`. Schedulers wait until that transaction ends,
                 so make this call its last statement.
 
         Raises:
-            UsageError: an argument is invalid, or you give `key` for a limit without keys.
+            UsageError: an argument is invalid, the limit would never open, or you give `key` for a limit without keys.
             NotFound: no worker has announced a limit with this name.
         """
-        return (yield from _changing(self.store, SetLimit(name, key, running, rate, weight), connection))
+        return (yield from _changing(self.store, SetLimit(name, key, running, rate, weight, open, closed), connection))
 
     @request
     def unset_limit(self, name: str, *, key: str | None = None, connection: object | None = None) -> Plan[None]:
@@ -102,3 +111,35 @@ class LimitMethods(Base):
         Takes its arguments as `set_limit` does, and raises the same errors.
         """
         return (yield from _changing(self.store, PauseLimit(name, 0, "", key=key), connection))
+
+    @request
+    def pause_all(
+        self,
+        duration: Duration | None = None,
+        *,
+        except_queues: Iterable[str] = (),
+        by: str | None = None,
+        reason: str | None = None,
+    ) -> Plan[None]:
+        """Pauses all queues, also those that appear later. No attempt starts after this call has returned, and running ones continue.
+
+            client.pause_all("2h", except_queues=["alerts"], reason="database upgrade")
+
+        It replaces an earlier pause of all queues, and changes no other pause. `limits` shows it as the limit `queue:*`.
+
+        Args:
+            duration: the length of the pause. Default: until `resume_all`.
+            except_queues: the queues that go on.
+            by, reason: as for `pause_limit`.
+        """
+        if isinstance(except_queues, str | bytes) or not isinstance(except_queues, Iterable):
+            raise UsageError(f"except_queues is {quoted(except_queues)}: give a list of queues, such as ['alerts']")
+        who, spared = Pause(self._by(by), reason), tuple(check_name(each, "queue") for each in except_queues)
+        change = PauseLimit(ALL_QUEUES, positive(duration, "duration"), who.by, who.reason, spared=spared)
+        yield from _changing(self.store, change, None)
+        yield from outlasting_begun(self.store, Filter())
+
+    @request
+    def resume_all(self) -> Plan[None]:
+        """Ends the pause of `pause_all`, if there is one. Queues, limits and jobs that were paused one by one stay paused."""
+        return (yield from _changing(self.store, PauseLimit(ALL_QUEUES, 0, ""), None))

@@ -378,6 +378,8 @@ def check_when(when: object) -> None:
     """Raises UsageError unless a value is a time or schedule that a user may give."""
     if not isinstance(when, (Once, Schedule)):
         raise UsageError(f"when is {quoted(when)}: give at(...), after(...), cron(...) or every(...)")
+    if isinstance(when, Schedule):
+        when.check_for_job()
 
 
 def check_policy(own: Policy, when: When | None) -> None:

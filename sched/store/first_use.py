@@ -19,6 +19,7 @@ DEFERRED = (
     ),
     *(f"store.common.{name}" for name in ("calendars", "sweep_calendars", "tenant_store", "upsert")),
     *(f"store.common.limits.{name}" for name in ("declarations", "find_turns", "pauses")),
+    "timing.hours",
 )
 """The modules that `load_all` imports.
 

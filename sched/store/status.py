@@ -8,8 +8,9 @@ from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
 from typing import Any, get_args
 
-from rota.sched.base.durations import rough_text, seconds_between
+from rota.sched.base.durations import count_text, rough_text, seconds_between
 from rota.sched.model.declared_schedules import DECLARES, UNSTORED
+from rota.sched.model.limits.gates import ALL_QUEUES
 from rota.sched.model.metrics import COUNTERS, Lag, last_hour, percentiles, run_seconds, totals
 from rota.sched.model.states import OUTCOMES
 lazy from rota.sched.model.names import Clash
@@ -177,6 +178,14 @@ class StatusView:
         """The meaning of a code in `degraded`, with its cause if a member has named one, and the remedy."""
         meaning, remedy = DEGRADED.get(code, ("a scheduler or worker reports this problem", "see its log"))
         return f"{meaning} ({self.causes[code]})" if code in self.causes else meaning, remedy
+
+    @property
+    def standstill(self) -> str | None:
+        """Says in a few words what stands still on purpose: all queues, or limits outside their hours. None if nothing does."""
+        if any(limit["name"] == ALL_QUEUES for limit in self.limits):
+            return "all queues are paused"
+        closed = sum(bool(limit.get("closed")) for limit in self.limits)
+        return f"{count_text(closed, 'limit is', 'limits are')} closed" if closed else None
 
     def to_json(self) -> Row:
         """The keys are the fields and `why`, which explains each code in `degraded`."""

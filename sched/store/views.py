@@ -232,6 +232,11 @@ class LimitRow(TypedDict):
     paused_reason: str | None
     trying: bool
     """Whether its breaker tests if the service is back."""
+    closed: bool
+    """Whether its opening hours keep runs from starting now."""
+    closed_until: str | None
+    closed_reason: str | None
+    """Why it is closed without an end, such as a calendar that is missing."""
     paused_keys: list[dict[str, Any]]
     """The limit keys that are paused or tested, each with `key`, `held` and the fields of a pause."""
 

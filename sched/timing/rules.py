@@ -73,6 +73,7 @@ class _Fields(NamedTuple):
 
 def rules_of(schedule: Schedule, since: datetime) -> Rules:
     """Returns the rules for the ticks from about this instant on. Raises UsageError if the schedule is not bound to its calendar."""
+    schedule.check_for_job()
     if schedule.calendar is not None and schedule.days is None:
         raise UsageError(
             f"calendar {schedule.calendar!r} is no code, which is in capitals like 'DE-BE', so only a store can know it: "

@@ -221,19 +221,23 @@ class Schedule:
             self._set(days=None)
             return
         check_text(self.calendar, "calendar", LONGEST)
-        if (self.roll is None) == (self.business_day is None):
-            raise UsageError(
-                f"calendar {self.calendar!r} needs either roll or business_day: for a tick on a closed day, give roll "
-                "'previous', 'next' or 'skip'; or count the open days of each month, as with business_day=-1 for the last"
-            )
         if self.business_day is not None:
+            self.check_for_job()
             self._check_business_day()
-        elif self.roll not in get_args(Roll):
+        elif self.roll not in (None, *get_args(Roll)):
             raise UsageError(f"roll is {quoted(self.roll)}: use one of {', '.join(get_args(Roll))}")
         if is_code(self.calendar):
             self._set(days=of_code(self.calendar))
         elif self.days is not None and self.days.name != self.calendar:
             self._set(days=None)
+
+    def check_for_job(self) -> None:
+        """Raises UsageError unless the schedule says what its calendar does to ticks. The hours of a limit need not."""
+        if self.calendar is not None and (self.roll is None) == (self.business_day is None):
+            raise UsageError(
+                f"calendar {self.calendar!r} needs either roll or business_day: for a tick on a closed day, give roll "
+                "'previous', 'next' or 'skip'; or count the open days of each month, as with business_day=-1 for the last"
+            )
 
     def _check_business_day(self) -> None:
         if type(self.business_day) is not int or not 1 <= abs(self.business_day) <= 31:
@@ -409,7 +413,7 @@ def cron(expression: str | Sequence[str], *, tz: str = "UTC", **policies: Unpack
             that whole day in `tz`.
         exclude: dates on which the job does not run, such as "2026-12-25".
         calendar: the code of a country, region or exchange, such as "US", "DE-BE" or "NYSE", or the name of a stored calendar.
-            It needs `roll` or `business_day`.
+            For a job, it needs `roll` or `business_day`.
         roll: moves a tick from a closed day to the "previous" or the "next" open one, or will "skip" it. Ticks that meet count
             as one. `start` and `end` apply before the roll.
         business_day: fires on the open day with this number in each month. -1 is the last.

@@ -25,7 +25,7 @@ OPTIONS = {
     "trigger": "by reason",
     "pause_queue": "by reason",
     "resume_queue": "by reason",
-    "set_limit": "running rate key weight",
+    "set_limit": "running rate open closed key weight",
     "unset_limit": "key",
     "pause_limit": "duration key by reason",
     "resume_limit": "key",

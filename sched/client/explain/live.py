@@ -24,6 +24,7 @@ from rota.sched.client.explain.findings import (
     say,
     unserved,
 )
+from rota.sched.model.limits.gates import ALL_QUEUES
 from rota.sched.model.limits.held import due_since, is_paused, is_under_pause, waits_for_resume
 from rota.sched.model.lost_messages import LOST_AFTER, is_passed, queued_at
 from rota.sched.model.needs import OPEN
@@ -147,6 +148,8 @@ def _limit(run: Row, cause: Row) -> Finding:
         before = cause.get("job")
         remedy = do("explain", target=before) if before else do("list_running")
         return Finding("replaces", say("replaces", run=run), remedy)
+    if limit == ALL_QUEUES and kind == "paused":
+        return Finding("paused", say("all_paused", run=run, why=cause["why"]), do("resume_all"))
     facts = say("held", limit=limit, run=run, why=cause["why"])
     if due := due_since(run):
         facts += say("due_since", at=due)

@@ -12,7 +12,7 @@ until its limits have room. A published run uses a *slot* in each of its limits.
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any
 
 from rota.sched.base.arguments import MOST, check_count, check_filled, check_text, quoted
@@ -22,16 +22,20 @@ from rota.sched.base.ids import check_name
 from rota.sched.model.limits.breaker import Breaker as Breaker
 from rota.sched.model.limits.breaker import PauseLimit as PauseLimit
 from rota.sched.model.limits.breaker import ReportOutcomes as ReportOutcomes
+from rota.sched.model.limits.gates import ALL_QUEUES as ALL_QUEUES
 from rota.sched.model.limits.gates import GATES_LIMIT as GATES_LIMIT
+from rota.sched.model.limits.gates import HOURS, given_key
 from rota.sched.model.limits.gates import JOB as JOB
 from rota.sched.model.limits.gates import KEY_LIMIT as KEY_LIMIT
 from rota.sched.model.limits.gates import StoredLimit as StoredLimit
 from rota.sched.model.limits.gates import gates as gates
-from rota.sched.model.limits.gates import given_key
 from rota.sched.model.limits.gates import only_alone as only_alone
 from rota.sched.model.limits.gates import outside as outside
 from rota.sched.model.names import similar
 from rota.sched.model.policy import given
+lazy from rota.sched.model.limits.hours import calendars_of, check_that_it_opens, hours_texts
+lazy from rota.sched.timing.hours import stored_hours
+lazy from rota.sched.timing.schedule import Schedule
 
 _RATE = re.compile(r"([0-9]+(?:\.[0-9]+)?)/([smhd])", re.ASCII)
 
@@ -90,8 +94,11 @@ class Limit:
         cost: the name of an argument, such as "tokens". Each start uses that much of `rate`, and of the rate in `each`. A cost is a
             number from 0 up to the number in these rates. Rota refuses a job with any other value. If the cost is only an
             estimate, report the real use with `ctx.spend`.
+        open: runs start only in the minutes that this `cron` names, such as `cron("* 9-17 * * *", tz="Europe/Paris")`. It may have
+            `exclude`, and a `calendar`, with which it names only minutes of business days.
+        closed: no run starts in the minutes that this `cron` names, even if `open` names them, too.
 
-    `rota limits set` changes `running` and `rate` without a deployment, for the whole limit or for one limit key.
+    `rota limits set` changes the hours without a deployment, and `running` and `rate` for the whole limit or for one limit key.
     """
 
     name: str
@@ -101,6 +108,8 @@ class Limit:
     each: Each | None = None
     breaker: Breaker | None = None
     cost: str | None = None
+    open: Schedule | None = None
+    closed: Schedule | None = None
 
     def __post_init__(self) -> None:
         check_name(self.name, "limit name")
@@ -109,6 +118,8 @@ class Limit:
             value = getattr(self, name)
             if value is not None and not isinstance(value, kind):
                 raise UsageError(f"limit {self.name}: {name} is {quoted(value)}: give {kind.__name__}(...)")
+        if not calendars_of(hours := StoredLimit(self.name, code=_hours(self))):  # only a store knows its calendars
+            check_that_it_opens(hours, datetime.now(UTC))
         if self.cost is not None:
             check_text(self.cost, f"limit {self.name}: cost", 100)
             if not (self.rate or (self.each and self.each.rate)):
@@ -130,7 +141,12 @@ class Limit:
         rules = {"running": self.running, "rate": self.rate, "key": self.key, "each": each, "breaker": breaker}
         amounts = [rate.amount for rate in (self.rate, self.each and self.each.rate) if isinstance(rate, _Rate)]
         cost = None if self.cost is None else {"limit": self.name, "argument": self.cost, "most": min(amounts)}
-        return given({**rules, "cost": cost})
+        return given({**rules, "cost": cost, **_hours(self)})
+
+
+def _hours(limit: Limit | SetLimit) -> dict[str, Any]:
+    hours = given({name: getattr(limit, name) for name in HOURS})
+    return {name: stored_hours(value, f"limit {limit.name}: {name}") for name, value in hours.items()}
 
 
 def _check_numbers(limit: Limit | Each, what: str) -> None:
@@ -163,6 +179,8 @@ class SetLimit:
     running: int | None = None
     rate: float | str | None = None
     weight: int | None = None
+    open: Schedule | None = None
+    closed: Schedule | None = None
 
     def __post_init__(self) -> None:
         check_limit_name(self.name)
@@ -172,14 +190,16 @@ class SetLimit:
         object.__setattr__(self, "rate", per_second(self.rate, "rate"))
         if self.key is not None:
             check_text(self.key, "key", MOST)
+            if _hours(self):
+                raise UsageError("hours apply to a whole limit: leave out the key, or set them for tenant:NAME")
         elif self.weight is not None:
             raise UsageError("weight sets the share of one limit key: give a key, too")
         if not self.rules:
-            raise UsageError("nothing to set: give running, rate, or a limit key with its weight")
+            raise UsageError("nothing to set: give running, rate, open, closed, or a limit key with its weight")
 
     @property
     def rules(self) -> dict[str, Any]:
-        return given({"running": self.running, "rate": self.rate, "weight": self.weight})
+        return given({"running": self.running, "rate": self.rate, "weight": self.weight, **_hours(self)})
 
     def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:  # noqa: ARG002 - as the others
         if self.key is None:
@@ -228,8 +248,8 @@ LimitChange = SetLimit | UnsetLimit | PauseLimit | ReportOutcomes | EnforceLimit
 
 def changed(known: Mapping[str, StoredLimit], change: SetLimit | UnsetLimit | PauseLimit, now: datetime) -> StoredLimit:
     """Returns a limit after a change. Raises NotFound for an unknown limit, unless the change can create it."""
-    if (old := known.get(change.name)) is None:  # an earlier release may have stored an invalid name
-        check_limit_name(change.name)
+    if (old := known.get(change.name)) is None and change.name != ALL_QUEUES:
+        check_limit_name(change.name)  # only now, because an earlier release may have stored an invalid name
     if old is None and (change.name.partition(":")[1] == "" or isinstance(change, UnsetLimit)):
         names = sorted(name for name in known if not name.startswith("key:"))  # these rows are pauses of single keys
         listed = f"known: {similar(change.name, names)}" if names else "there are no limits yet"
@@ -243,6 +263,8 @@ def changed(known: Mapping[str, StoredLimit], change: SetLimit | UnsetLimit | Pa
 def check_limit_name(name: str) -> str:
     """Checks the name of a limit: NAME, queue:NAME or tenant:NAME."""
     kind, mark, rest = name.partition(":") if isinstance(name, str) else ("", "", "")
+    if name == ALL_QUEUES:
+        raise UsageError(f"limit {name} only stands for the pause of all queues: use `rota pause --all`")
     if mark and kind not in {"queue", "tenant"}:
         raise UsageError(f"limit {quoted(name)}: give the name of a limit, queue:NAME or tenant:NAME")
     check_name(rest if mark else name, kind if mark else "limit name")
@@ -252,7 +274,9 @@ def check_limit_name(name: str) -> str:
 def rules_text(limit: StoredLimit) -> str:
     """Describes the rules of a limit for people."""
     rule, each = limit.rule(), limit.code.get("each") or {}
-    parts = [_numbers(rule, limit.unit)]
+    parts = [_numbers(rule, limit.unit), *hours_texts(limit)]
+    if limit.name == ALL_QUEUES:
+        parts.append("all queues" + (f" except {', '.join(spared)}" if (spared := rule.get("spared")) else ""))
     if limit.key:
         parts.append(f"by {limit.key}" + (f" (each {text})" if (text := _numbers(each, limit.unit)) else ""))
     for key, own in sorted(limit.own.get("keys", {}).items()):

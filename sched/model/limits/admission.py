@@ -20,6 +20,7 @@ from rota.sched.model.limits import JOB, StoredLimit, rules_text
 from rota.sched.model.limits.circuit import KEY_ROW, LEVELS, Circuit
 from rota.sched.model.limits.gauge import NEXT, SLACK, Gauge, measure, wait_of
 from rota.sched.model.limits.groups import HeldGroup, Slot, gates_in, queue_in, shared_in, turn_in, turn_place
+from rota.sched.model.limits.hours import closure_fields, has_hours
 from rota.sched.model.limits.pace import rates_of
 
 type States = Mapping[str, Mapping[str, Any]]
@@ -92,8 +93,8 @@ class Turns(NamedTuple):
     stops: the windows whose limits became full, each with the place at which the next window has to begin. None
         if other lines have taken all the room, so that the same window comes again.
     recount: computes `states` again if the store starts other numbers of runs than `take` says.
-    paced: the `HeldGroup.limits` of each group in `take` that is subject to a rate. The store marks these runs, so that
-        it checks the rate again when a worker starts them.
+    paced: the `HeldGroup.limits` of each group in `take` that is subject to a rate or to hours. The store marks these runs,
+        so that it checks them again when a worker starts them.
     """
 
     take: Mapping[HeldGroup, int]
@@ -281,8 +282,8 @@ def plan(  # noqa: PLR0913 - all that the store has read
     trying = any("opened" in circuit.state for gauge in gauges.values() for circuit in gauge.circuits.values())
     probes = {group for group in made.take if trying and _opened(gauges, group)}
     wait = max(PACE, min(AGAIN, soonest))
-    rated = any(gauge.limit.has_rate for gauge in gauges.values())
-    paced = [group.limits for group in made.take if rated and rates_of(limits, group.limits)]
+    timed = any(gauge.limit.has_rate or gauge.limit.has_hours for gauge in gauges.values())
+    paced = [it.limits for it in made.take if timed and (rates_of(limits, it.limits) or has_hours(limits, it.limits))]
     return Turns(made.take, made.states(limits, turns), wait, soonest, probes, stops, recount, paced)
 
 
@@ -340,6 +341,7 @@ def overview(
                 "held": held[name, None],
                 "since": since.get(name),
                 **_pause(gauge.circuits[None]),
+                **closure_fields(gauge.closure),
                 "paused_keys": [{"key": key, "held": held[name, key], **_pause(gauge.circuits[key])} for key in keys],
             }
         )

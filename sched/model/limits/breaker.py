@@ -8,7 +8,7 @@ from rota.sched.base.arguments import check_count, check_flags, check_text, quot
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
 from rota.sched.model.limits.circuit import Circuit, circuit_of
-from rota.sched.model.limits.gates import SWEPT, StoredLimit, given_key
+from rota.sched.model.limits.gates import ALL_QUEUES, SWEPT, StoredLimit, given_key
 from rota.sched.model.policy import Duration, Errors, classes, positive
 
 __all__ = ["Breaker", "PauseLimit", "ReportOutcomes"]
@@ -74,6 +74,8 @@ class PauseLimit:
     """Keep an earlier pause that ends later."""
     key: str | None = None
     """Pause or resume only this key."""
+    spared: tuple[str, ...] = ()
+    """The queues that a pause of ALL_QUEUES leaves out."""
 
     def __post_init__(self) -> None:
         check_text(self.name, "limit name", 1_000)
@@ -92,6 +94,8 @@ class PauseLimit:
         circuit = circuit_of(old, None, dict(old.state), now)
         self.carry_out(circuit)
         new = replace(old, state=circuit.state)
+        if self.name == ALL_QUEUES:
+            new = replace(new, code={"spared": sorted({*self.spared})})
         if self.seconds == 0:
             return replace(new, state={name: value for name, value in new.state.items() if name != SWEPT})
         return new

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from rota.sched.base import storable
+lazy from rota.sched.timing.calendars import Calendar
 
 KEY_LIMIT = 60
 """A key of this length or more is stored as its first characters and a digest, because the store has an index on keys."""
@@ -29,6 +30,10 @@ JOB = "job:"
 The gate names the run's own job if that job's runs must not overlap. Otherwise it names the job that the run's job has
 replaced with `on_conflict="replace"` (`Policy.after`).
 """
+ALL_QUEUES = "queue:*"
+"""The limit that exists while all queues are paused. It applies to each queue that is not among the `spared` in its `code`."""
+HOURS = ("open", "closed")
+"""The rules that are a limit's opening hours (`hours.py`)."""
 SWEPT = "swept"
 """An entry in the state of a limit, which shows schedulers that single keys of the limit may be paused.
 
@@ -79,7 +84,7 @@ def _plain(text: str) -> str:
 
 def place_limits(queue: str, tenant: str | None) -> list[str]:
     """The names of the limits that users can set for the queue and the tenant of a run."""
-    return [f"queue:{queue}"] if tenant is None else [f"queue:{queue}", f"tenant:{tenant}"]
+    return [ALL_QUEUES, f"queue:{queue}", *([] if tenant is None else [f"tenant:{tenant}"])]
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +102,7 @@ class StoredLimit:
         which a rate allows that start.
     starts: the Unix time of the latest start under each slow rate, by key or None, as far as a reader has added it. It
         is no part of the limit's row. In a limit with a cost, it is the time at which the rate has covered the latest start.
+    calendars: the stored calendars of its hours, as far as a reader has added them. They are no part of its row either.
     """
 
     name: str
@@ -105,11 +111,12 @@ class StoredLimit:
     own: Mapping[str, Any] = field(default_factory=dict)
     state: Mapping[str, Any] = field(default_factory=dict)
     starts: Mapping[str | None, float] = field(default_factory=dict)
+    calendars: Mapping[str, Calendar] = field(default_factory=dict)
 
     @property
     def key(self) -> str | None:
         """The argument that is the key, or "tenant". A queue's limit uses "tenant", so that tenants share it fairly."""
-        return "tenant" if self.name.startswith("queue:") else self.code.get("key")
+        return "tenant" if self.name.startswith("queue:") and self.name != ALL_QUEUES else self.code.get("key")
 
     @property
     def unit(self) -> str | None:
@@ -132,6 +139,10 @@ class StoredLimit:
         return self.longest_pause > 0
 
     @property
+    def has_hours(self) -> bool:
+        return not (self.code.keys().isdisjoint(HOURS) and self.own.keys().isdisjoint(HOURS))
+
+    @property
     def longest_pause(self) -> float:
         """The seconds between two starts under its slowest rate, or 0 without a rate."""
         rules = (self.rule(), self.code.get("each") or {}, *self.own.get("keys", {}).values())
@@ -145,7 +156,7 @@ class StoredLimit:
         """Whether the limit applies to runs with this queue, handler and tenant."""
         if handler in self.handlers:
             return queue not in self.code.get("except", {}).get(handler, ())
-        return self.name in place_limits(queue, tenant)
+        return self.name in place_limits(queue, tenant) and queue not in self.code.get("spared", ())
 
     def key_of(self, tenant: str | None, args: str, handler: str = "") -> str:
         """The key of a run, from its arguments (JSON text) or else its tenant. `key_of` of the Postgres store does the same in SQL."""

@@ -1,4 +1,4 @@
-"""Measures how many more runs each limit lets start, given its used slots, its rates and its pauses. Pure."""
+"""Measures how many more runs each limit lets start, given its used slots, its rates, its hours and its pauses. Pure."""
 
 import math
 from collections import defaultdict
@@ -11,6 +11,7 @@ from rota.sched.model.limits import JOB, StoredLimit, key_text, rate_text
 from rota.sched.model.limits.circuit import KEY_ROW, Circuit, circuit_of, key_row
 from rota.sched.model.limits.gates import SWEPT, barrier_owner
 from rota.sched.model.limits.groups import HeldGroup, Slot, gates_in, queue_in
+from rota.sched.model.limits.hours import closure_of, hours_texts
 from rota.sched.model.limits.pace import LEAD, MOMENT
 
 SLACK = 0.1
@@ -27,7 +28,7 @@ A slower rate counts from the latest start, for which each key has a row of its 
 class Cause(NamedTuple):
     """Why a limit holds a run back. `of_key` says that the rule or pause is that of the run's key. `why` is for people."""
 
-    kind: Literal["paused", "running", "workers", "rate", "next"]
+    kind: Literal["paused", "closed", "running", "workers", "rate", "next"]
     of_key: bool
     why: str
 
@@ -43,6 +44,8 @@ class Gauge:
         self._time, self._now, self._rule = now.timestamp(), rfc3339(now), limit.rule()
         self._each, self._keys = limit.code.get("each") or {}, limit.own.get("keys", {}).values()
         self._rated = limit.has_rate
+        self.closure = closure_of(limit, now)
+        self._closed_for = self.closure.seconds(now) if self.closure else 0.0
         self._next = {name: at for name, at in self.state.get("next", {}).items() if at <= self._time + _SOON}
         """The time of the next start under each rate."""
         self._latest = dict(limit.starts)
@@ -91,17 +94,19 @@ class Gauge:
     def wait(self, queue: str, key: str | None) -> float:
         """The time in seconds until another run of a key may start, or of any key. Infinite if a run has to end first."""
         if key is None:
-            return self.circuits[None].wait() or self._wait(queue, None)
-        pause = max(self.circuits[None].wait(), self.circuits[key].wait() if key in self.circuits else 0.0)
+            return max(self._closed_for, self.circuits[None].wait()) or self._wait(queue, None)
+        own = self.circuits[key].wait() if key in self.circuits else 0.0
+        pause = max(self._closed_for, self.circuits[None].wait(), own)
         return pause or max(self._wait(queue, None), self._wait(queue, key))
 
     def room(self) -> int:
         """The number of runs, with any keys, that a scheduler may publish directly, without holding them first.
 
         It is 0 if the limit is paused, or if each start has to check or update its state. That is so with a rate, with
-        a breaker, and while single keys may be paused, which the entry SWEPT in the state indicates.
+        a breaker or hours, and while single keys may be paused, which the entry SWEPT in the state indicates.
         """
-        if self.circuits[None].wait() or SWEPT in self.state or self._rated or self._rule.get("breaker"):
+        checked = self._rated or self._rule.get("breaker") or self.limit.has_hours
+        if checked or self.circuits[None].wait() or SWEPT in self.state:
             return 0
         fullest = max((used for scope, used in self.used.items() if scope is not None), default=0)
         taken = [(self._rule, self.used[None]), *((rule, fullest) for rule in (self._each, *self._keys))]
@@ -174,6 +179,11 @@ class Gauge:
         if what := self.paused(key):
             why = self.circuits[None if what == "limit" else key].why()
             return Cause("paused", what == "key", why if what == "limit" else f"{named}: {why}")
+        if self.closure:
+            until = (
+                f" until {rfc3339(self.closure.until)}" if self.closure.until else f", because {self.closure.reason}"
+            )
+            return Cause("closed", of_key=False, why=f"it is closed{until} ({', '.join(hours_texts(self.limit))})")
         for scope in (None, key):
             rule, of_key = self.rules(scope), scope is not None
             whose = f" of {named}" * of_key

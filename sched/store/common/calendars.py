@@ -19,6 +19,7 @@ from rota.sched.timing.calendars import Calendar, check_own_name, unknown
 from rota.sched.timing.schedule import Schedule, When
 lazy from rota.sched.model.declared_schedules import stored_schedule
 lazy from rota.sched.model.job import NewJob
+lazy from rota.sched.model.limits.hours import calendars_of
 lazy from rota.sched.store.protocol import Store
 
 _PORTION = 250
@@ -69,13 +70,22 @@ def held(store: Store, schedule: Schedule) -> Steps[Schedule]:
     """Like `bound`, for a schedule that is about to be stored. Nobody can delete the calendar until the transaction ends."""
     if (name := schedule.own_calendar) is None:
         return schedule
-    return (yield from _using(store, schedule, (yield from store.hold_calendars([name]))))
+    return schedule.using((yield from held_calendar(store, name)))
+
+
+def held_calendar(store: Store, name: str) -> Steps[Calendar]:
+    """Reads a calendar, and keeps others from deleting it until the transaction ends. Raises UsageError if there is none."""
+    return (yield from _found(store, name, (yield from store.hold_calendars([name]))))
 
 
 def _using(store: Store, schedule: Schedule, rows: Sequence[Any]) -> Steps[Schedule]:
+    return schedule.using((yield from _found(store, str(schedule.own_calendar), rows)))
+
+
+def _found(store: Store, name: str, rows: Sequence[Any]) -> Steps[Calendar]:
     if not rows:
-        raise unknown(str(schedule.own_calendar), (yield from stored_names(store)))
-    return schedule.using(parsed_calendar(*rows[0]))
+        raise unknown(name, (yield from stored_names(store)))
+    return parsed_calendar(*rows[0])
 
 
 def with_calendars(store: Store, jobs: Sequence[NewJob]) -> Steps[Sequence[NewJob]]:
@@ -131,7 +141,7 @@ def write_calendar(store: Store, calendar: Calendar) -> Steps[bool]:
 
 @transaction(pinned=True)
 def delete_calendar(store: Store, name: str, *, repeated: bool = False) -> Steps[None]:
-    """Deletes a calendar that no schedule uses.
+    """Deletes a calendar that no schedule or limit uses.
 
     The delete waits for the transactions that hold the calendar. So only the second check sees their schedules.
     """
@@ -148,3 +158,6 @@ def _refuse_if_used(store: Store, name: str) -> Steps[None]:
         raise Conflict(
             f"calendar {name!r} is in use by {listed}: first cancel its schedules, or give them another calendar"
         )
+    if users := sorted(each.name for each in (yield from store.known_limits()).values() if name in calendars_of(each)):
+        listed = ", ".join(users[:_NAMED]) + " and others" * (len(users) > _NAMED)
+        raise Conflict(f"calendar {name!r} is in use by the hours of limit {listed}: first change or unset these hours")

@@ -9,7 +9,7 @@ from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.policy import TIES
 from rota.sched.model.states import STATES, State, is_idle, is_pending, states_that
 from rota.sched.store.protocol import MAX_PAUSE
-lazy from rota.sched.model.limits.gates import DIGEST, ESCAPED, JOB, KEY_JSON, KEY_LIMIT
+lazy from rota.sched.model.limits.gates import ALL_QUEUES, DIGEST, ESCAPED, JOB, KEY_JSON, KEY_LIMIT
 
 
 def tick(column: str) -> str:
@@ -170,9 +170,9 @@ crash of Postgres. Only a warning shows that a commit has not waited for its sta
 def covers(run: str, *, tenant: bool = True) -> str:
     """SQL that is true if limit `l` applies to a run or job. The primary keys of `handler` and `limits` find these limits."""
     declared = "jsonb_array_elements(coalesce(h.declarations, jsonb_build_array(h.options))) #>> '{limit,name}'"
-    places = f"'queue:' || {run}.queue" + f", 'tenant:' || {run}.tenant" * tenant
+    places = f"'{ALL_QUEUES}', 'queue:' || {run}.queue" + f", 'tenant:' || {run}.tenant" * tenant
     return f"""(l.name = any(array(select {declared} from rota.handler h where h.name = {run}.handler) || array[{places}])
-      and (strpos(l.name, ':') > 0
+      and (strpos(l.name, ':') > 0 and (l.code -> 'spared' ? {run}.queue) is not true
         or {run}.handler = any(l.handlers) and (l.code -> 'except' -> {run}.handler ? {run}.queue) is not true))"""
 
 

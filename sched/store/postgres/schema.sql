@@ -106,7 +106,7 @@ create table rota.run (
   limits text collate "C",                  -- the run's gates, as a JSON array: the queue, and each limit
                                             -- with the run's key. The gate job:ID is open while that job has no run under way.
                                             -- It is text, so that an index groups equal values, and finds them by prefix
-  paced boolean not null default false,     -- one of its limits had a rate when it was published, so its begin has to record the start
+  paced boolean not null default false,     -- one of its limits had a rate or hours when it was published, so its begin has to check them
   -- The message.
   waits_for text,                           -- why the run has no message: 'limit' or 'pause' while it is held, 'turn' while it waits behind
                                             -- its order key after a redrive, and 'time' or 'signal' while it sleeps with or without a timeout.

@@ -457,7 +457,7 @@ class PostgresStore(Base):
     stream_entries = static(lambda: streams.stream_entries)
     stream_pages = static(lambda: streams.stream_pages)
 
-    begin = static(lambda: begin_and_end.begin)
+    begin = method(lambda: begin_and_end.begin)
     settle = method(lambda: begin_and_end.settle)
     holds = static(lambda: begin_and_end.holds)
     compare = static(lambda: begin_and_end.compare)

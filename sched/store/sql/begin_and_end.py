@@ -9,10 +9,12 @@ from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import FEW, LEFT_OUT_JSON
 from rota.sched.model.attempts import Begins, Dispatch, End, Standing
 from rota.sched.model.limits.groups import gates_in
+from rota.sched.model.limits.hours import has_hours, shut_out
 from rota.sched.model.limits.pace import MOMENT, LatestStart, costs_of, pace, rates_of
 from rota.sched.model.run import Run, pause_without_handler, unknown_to_worker, with_limits
 from rota.sched.model.states import SUSPECT_LOSSES, is_idle, states_that
 from rota.sched.model.ways import CHECKED_AGAIN
+from rota.sched.store.common.limits.hours import with_hours
 from rota.sched.store.common.needs.graph import cancel_children
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions
@@ -101,21 +103,24 @@ def _with_rows(table: sa.Table, ids: Sequence[str]) -> Steps[set[RunKey]]:
 
 
 def _count_starts(store: Base, runs: Sequence[Run]) -> Steps[tuple[Collection[RunKey], dict[RunKey, float]]]:
-    """Records starts against rate limits.
+    """Records starts against rate limits, and checks the hours of limits.
 
-    Returns the runs that have a rate, and the seconds to wait for each run that is too early.
+    Returns the runs that have a rate or hours, and the seconds to wait for each run that is too early.
     """
     gates = {run.key: run.limits for run in sorted(runs, key=attrgetter("due_at")) if run.limits}
     limits = yield from store.named_limits({name for each in gates.values() for name, _ in gates_in(each)})
+    timed = {key: each for key, each in gates.items() if has_hours(limits, each)}
+    closed = shut_out((yield from with_hours(store, limits)), timed, (yield from store.clock())) if timed else {}
+    gates = {key: each for key, each in gates.items() if key not in closed}
     if not (paced := {key: rates for key, each in gates.items() if (rates := rates_of(limits, each))}):
-        return (), {}
+        return timed, closed
     yield from lock_starts(store, scopes := [*set().union(*paced.values())])
     latest = yield from latest_starts(store, scopes)
     costs = {run.key: costs_of(limits, gates[run.key], run.handler, run.args) for run in runs if run.key in paced}
     early, starts = pace(paced, latest, (yield from store.clock()).timestamp(), costs)
     if starts:
         yield from write_starts(starts)
-    return (paced, early) if store.paces else ((), {})
+    return ({*timed, *paced}, early | closed) if store.paces else (timed, closed)
 
 
 def lock_starts(store: Base, scopes: Sequence[str]) -> Steps[None]:  # noqa: ARG001 - one lock serves all

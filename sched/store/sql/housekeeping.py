@@ -7,6 +7,7 @@ from typing import Any
 import sqlalchemy as sa
 from rota.sched.base.durations import count_text, shifted
 from rota.sched.model.job import HISTORY_SECONDS, KEY_RECHECK_SECONDS
+from rota.sched.store.common.limits.pauses import forget_pause_of_all
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
 from rota.sched.store.common.sweep_calendars import sweep_all
 from rota.sched.store.sql import mailboxes, steps, streams
@@ -41,6 +42,7 @@ async def keep_house(store: Base, link: AsyncLink, keep: float | None, drop: Dro
         *await link.run(check_expected(store)),
         *await link.run(drop_excess()),
     ]
+    await link.run(forget_pause_of_all(store))
     unused = await link.run(_unused(store))
     gone = await link.run(_forget_queues(store, await drop(unused))) if unused else []
     if gone:

@@ -98,7 +98,7 @@ def write_limits(store: Base, limits: Mapping[str, StoredLimit]) -> Steps[None]:
         yield Query(sa.delete(t.limit).where(t.limit.c.name == name))
         if not limit.useless:
             rules = asdict(limit) | {"state": state}
-            del rules["name"], rules["starts"]
+            del rules["name"], rules["starts"], rules["calendars"]
             rows.append({"name": name, "definition": json.dumps(rules)})
     if rows:
         yield Query(sa.insert(t.limit), rows)

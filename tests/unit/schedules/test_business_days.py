@@ -158,7 +158,7 @@ def test_a_preview_names_the_holiday():
 @pytest.mark.parametrize(
     ("make", "message"),
     [
-        (lambda: cron("0 9 * * *", calendar="US"), "needs either roll or business_day"),
+        (lambda: cron("0 9 * * *", calendar="US").next_ticks(1), "needs either roll or business_day"),
         (lambda: cron("0 9 * * *", calendar="US", roll="next", business_day=1), "needs either roll or business_day"),
         (lambda: cron("0 9 * * *", roll="next"), "roll needs a calendar"),
         (lambda: cron("0 9 * * *", calendar="US", roll="back"), "roll is 'back': use one of previous"),

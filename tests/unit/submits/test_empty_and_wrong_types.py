@@ -84,6 +84,8 @@ MEANINGFUL |= {
 }  # any JSON is a value
 for blank in ("''", "' '"):  # a limit key is any text, and the empty one stands for the runs without one
     MEANINGFUL[blank] += " set_limit.key unset_limit.key pause_limit.key resume_limit.key"
+for empty in ("[]", "{}"):
+    MEANINGFUL[empty] += " except_queues"
 POLICIES = [each.name for each in fields(Schedule)]
 CALL, NINE = fail.call(), datetime(2030, 1, 1, 9, tzinfo=UTC)
 
@@ -123,6 +125,8 @@ REQUESTS = {
     "unset_limit": ({"name": "queue:shop"}, ()),
     "pause_limit": ({"name": "queue:shop"}, ()),
     "resume_limit": ({"name": "queue:shop"}, ()),
+    "pause_all": ({}, ()),
+    "resume_all": ({}, ()),
     "calendar": ({"name": "US"}, ()),
     "calendars": ({}, ()),
     "set_calendar": ({"name": "factory"}, ()),

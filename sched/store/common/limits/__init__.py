@@ -11,6 +11,7 @@
 from rota.sched.base.errors import NotFound
 from rota.sched.model.limits import EnforceLimits, PauseLimit, SetLimit, UnsetLimit, changed
 from rota.sched.store.common.limits.admission import add_waits, limits_in_use
+from rota.sched.store.common.limits.hours import check_hours
 from rota.sched.store.common.limits.renew_gates import next_portion, store_limits
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Steps
@@ -34,6 +35,8 @@ def change_limits(store: Store, change: SetLimit | UnsetLimit | PauseLimit | Enf
             old, new = known.get(change.name), changed(known, change, now)
         except NotFound:  # the error suggests other names
             old, new = None, changed((yield from store.known_limits()), change, now)
+        if isinstance(change, SetLimit) and (change.open or change.closed):
+            yield from check_hours(store, new, now)
         if new != old:
             yield from store_limits(store, {change.name: old} if old else {}, {change.name: new})
     return []

@@ -9,10 +9,11 @@ from typing import Any
 from rota.sched.model.limits.admission import HeldGroup, held_by, overview
 from rota.sched.model.limits.circuit import key_row
 from rota.sched.model.limits.cost import cost_of, costly
-from rota.sched.model.limits.gates import JOB, SWEPT, barrier_of, barrier_owner
+from rota.sched.model.limits.gates import ALL_QUEUES, JOB, SWEPT, barrier_of, barrier_owner
 from rota.sched.model.limits.groups import Slot, gates_in
 from rota.sched.model.limits.pace import MOMENT, rated
 from rota.sched.store.common.clean_ups import live_clean_ups
+from rota.sched.store.common.limits.hours import with_hours
 from rota.sched.store.common.limits.renew_gates import without_outdated
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, Row
@@ -41,7 +42,7 @@ def limits_of(
     """
     found, named = dict(known or {}), {gate for each in gates for gate in gates_in(each)}
     if names := {name for name, _ in named if not name.startswith(JOB)} - found.keys():
-        found |= yield from store.named_limits(names)
+        found |= yield from with_hours(store, (yield from store.named_limits(names)))
     if names := {key_row(name, key) for name, key in named if name in found and SWEPT in found[name].state}:
         found |= yield from store.named_limits(names)
     rates = rated(found, named)
@@ -142,8 +143,9 @@ def keeps_others_out(store: Store, run: RunKey, *, surely: bool = False) -> Step
 
 def limits_in_use(store: Store) -> Steps[list[Row]]:
     """All limits, with what waits for them."""
-    known, now = (yield from store.known_limits()), (yield from store.clock())
-    return overview(known, (yield from store.occupied()), (yield from store.held_groups(_ALL)), now) if known else []
+    known, now = (yield from with_hours(store, (yield from store.known_limits()))), (yield from store.clock())
+    rows = overview(known, (yield from store.occupied()), (yield from store.held_groups(_ALL)), now) if known else []
+    return [row for row in rows if row["paused"] or row["name"] != ALL_QUEUES]
 
 
 def add_waits(store: Store, runs: Iterable[Row]) -> Steps[None]:

@@ -11,12 +11,12 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.model.edits import Paused, PauseResult
 from rota.sched.model.limits import LimitChange, PauseLimit, ReportOutcomes, StoredLimit, changed, without_keys
 from rota.sched.model.limits.circuit import KEY_ROW, circuit_of, key_row
-from rota.sched.model.limits.gates import SWEPT
+from rota.sched.model.limits.gates import ALL_QUEUES, SWEPT
 from rota.sched.model.limits.groups import gates_in
 from rota.sched.store.common.limits import change_limits
 from rota.sched.store.common.limits.renew_gates import store_limits
+from rota.sched.store.transaction import Steps, transaction
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
 lazy from rota.sched.store.views import Row
 
 PRUNE_EVERY, PRUNE_MOST = timedelta(minutes=1), 200
@@ -93,6 +93,16 @@ def _key_rows(store: Store, name: str) -> Steps[list[StoredLimit]]:
     return [row for row in known.values() if row.name.startswith(KEY_ROW) and row.own["limit"] == name]
 
 
+@transaction(pinned=True)
+def forget_pause_of_all(store: Store) -> Steps[None]:
+    """Deletes the limit ALL_QUEUES once its pause has run out, so that runs no longer have to pass it."""
+    if (yield from store.named_limits([ALL_QUEUES])):
+        now = yield from store.lock_turns()
+        limit = (yield from store.named_limits([ALL_QUEUES])).get(ALL_QUEUES)
+        if limit and not circuit_of(limit, None, dict(limit.state), now).paused:
+            yield from store_limits(store, {ALL_QUEUES: limit}, {ALL_QUEUES: StoredLimit(ALL_QUEUES)})
+
+
 def pause_limit(store: Store, change: PauseLimit) -> Steps[PauseResult]:
     """Pauses or resumes a whole limit. A resume also deletes the rows of its keys.
 
@@ -102,7 +112,7 @@ def pause_limit(store: Store, change: PauseLimit) -> Steps[PauseResult]:
     now, name = (yield from store.lock_turns()), change.name
     limit = (yield from store.named_limits([name])).get(name, StoredLimit(name))
     queue = name.removeprefix("queue:")
-    found = (yield from store.lock_pause(queue, queue=True)) if queue != name else None
+    found = (yield from store.lock_pause(queue, queue=True)) if name not in {queue, ALL_QUEUES} else None
     old = new = found[1] if found else Paused(False)
     endless = change.seconds is None
     yield from change_limits(store, replace(change, extend=True) if endless and old.paused else change)

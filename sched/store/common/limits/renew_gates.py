@@ -50,7 +50,8 @@ def _reach(limit: StoredLimit | None) -> object:
     """The parts of a limit that determine which runs it applies to, and under which key."""
     if limit is None or limit.useless:
         return None
-    return list(limit.handlers), limit.key, limit.code.get("except") or {}, limit.code.get("keyed")
+    code = limit.code
+    return list(limit.handlers), limit.key, code.get("except") or {}, code.get("keyed"), code.get("spared")
 
 
 def _rules(limit: StoredLimit) -> object:

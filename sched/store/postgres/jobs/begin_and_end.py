@@ -108,7 +108,7 @@ _LARGE = f"(not %(few)s and {is_large('r.args')})"
 # Begins runs, except three kinds, which LEFT_OUT then finds:
 # - suspects, whose workers have died several times, unless `suspects` is set;
 # - runs with large arguments, unless the batch is small (`few`);
-# - runs with a rate limit, unless their starts were already recorded against that rate (`counted`).
+# - runs with a rate or hours, unless their starts were already checked and recorded (`counted`).
 BEGIN = f"""
 with {LIVE_MEMBER},
 took as (
@@ -301,7 +301,8 @@ where {SAME_RUN} and r.owner = %(member)s and r.state = 'running'
 
 
 @transaction(pinned=True, generic=True, single=True)
-def begin(
+def begin(  # noqa: PLR0913 - as the protocol says
+    store: Base,
     member: int,
     refs: Sequence[tuple[RunKey, int]],
     handlers: Collection[str] | None = None,
@@ -323,7 +324,7 @@ def begin(
         else:
             paced.append((n, gates, handler, numbers))
     if paced:
-        waits = yield from count_starts({row[0]: row[1:] for row in paced})
+        waits = yield from count_starts(store, {row[0]: row[1:] for row in paced})
         for n, _, handler, _ in (row for row in paced if row[0] in waits):
             key, dispatch = refs[n - 1]
             early[key] = Standing("waiting", dispatch, handler, seconds=waits[n], early=True)

@@ -1,16 +1,20 @@
-"""Enforces rate limits when a worker begins runs (`sched/model/limits/pace.py`).
+"""Enforces the rates and hours of limits when a worker begins runs (`sched/model/limits/pace.py`).
 
 Messages can wait in the broker and then arrive together, so the schedulers' check of the rate is not enough. The
 statements of `count_starts` need no transaction block.
 """
 
 from collections.abc import Collection, Mapping, Sequence
+from datetime import UTC, datetime
 
 from rota.sched.model.limits.groups import gates_in
+from rota.sched.model.limits.hours import shut_out
 from rota.sched.model.limits.pace import TOLERANCE, LatestStart, costs_of, pace, rates_of
+from rota.sched.store.common.limits.hours import with_hours
 from rota.sched.store.postgres.fragments import array
 from rota.sched.store.postgres.jobs.limits import named_limits
 from rota.sched.store.transaction import Query, Steps
+lazy from rota.sched.store.postgres.jobs.base import Base
 
 NUMBERS = """(select jsonb_object_agg(key, value)::text
   from jsonb_each(case jsonb_typeof(r.args) when 'object' then r.args end) where jsonb_typeof(value) = 'number')"""
@@ -80,15 +84,19 @@ def keep_starts(seconds: float) -> Steps[None]:
     yield Query(KEEP, {"seconds": seconds})
 
 
-def count_starts[K](starting: Mapping[K, tuple[str, str, str | None]]) -> Steps[dict[K, float]]:
+def count_starts[K](store: Base, starting: Mapping[K, tuple[str, str, str | None]]) -> Steps[dict[K, float]]:
     """Records the starts of runs against their rate limits. `starting` has each run's `limits`, handler and NUMBERS.
 
-    Returns the runs that are too early, with the seconds that they have to wait.
+    Returns the runs that are too early or have a closed limit, with the seconds that they have to wait.
     """
     limits = yield from named_limits({name for gates, *_ in starting.values() for name, _ in gates_in(gates)})
+    limits = yield from with_hours(store, limits)
     runs = {run: rates_of(limits, gates) for run, (gates, *_) in starting.items()}
     ((now, latest),) = yield Query(READ, {"scopes": array(sorted({scope for each in runs.values() for scope in each}))})
+    closed = shut_out(limits, {run: gates for run, (gates, *_) in starting.items()}, datetime.fromtimestamp(now, UTC))
+    runs = {run: rates for run, rates in runs.items() if run not in closed}
     early, starts = pace(runs, latest or {}, now, {run: costs_of(limits, *each) for run, each in starting.items()})
+    early |= closed
     if not starts:
         return early
     scopes, began, matters, costs = map(array, zip(*starts, strict=True))

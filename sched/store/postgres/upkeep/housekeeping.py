@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.job import HISTORY_SECONDS
 from rota.sched.model.run import STEP_SECONDS
+from rota.sched.store.common.limits.pauses import forget_pause_of_all
 from rota.sched.store.common.overdue import find_overdue
 from rota.sched.store.common.sweep_calendars import sweep_all
 from rota.sched.store.postgres.jobs import mailboxes, rates, steps, streams
@@ -121,6 +122,7 @@ async def keep_house(store: Base, link: AsyncLink, keep: float | None, drop: Dro
     if since < -STEP_SECONDS:
         lines += await follow_clock(link, -since)
     lines += await sweep_all(store, link)
+    await link.run(forget_pause_of_all(store))
     if last_keep is None or (keep is not None and (unset or keep < last_keep)):
         recent = 0
     else:
