@@ -231,7 +231,9 @@ def _take_urgent(store: LaneStore, me: SchedulerState, most: int) -> Steps[int]:
         me.seek(me.due, None, queue)
     me.urgent.crowded, me.urgent.ticks = crowded, shares(due["ticks"], most)
     pause = pacing.CROWDED_SECONDS if any(due.values()) else pacing.URGENT_SECONDS
-    me.urgent.at = 0.0 if moved >= most else began + max(pause, (time.monotonic() - began) / pacing.COLD_SHARE * (not moved))
+    me.urgent.at = (
+        0.0 if moved >= most else began + max(pause, (time.monotonic() - began) / pacing.COLD_SHARE * (not moved))
+    )
     return moved
 
 

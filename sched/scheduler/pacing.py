@@ -361,7 +361,11 @@ class SchedulerState:
     def may_find_room(self) -> bool:
         """Whether the next claim is likely to take jobs with limits that have room, and has nothing else to do."""
         free = self.load.awake and self.polls.asleep is False and not (self.ready.sought or self.any_note)
-        return free and bool(self.held.limits) and self.held.tight_until <= time.monotonic() < min(self.polls.next_at, self.urgent_at)
+        return (
+            free
+            and bool(self.held.limits)
+            and self.held.tight_until <= time.monotonic() < min(self.polls.next_at, self.urgent_at)
+        )
 
     @property
     def leads(self) -> bool:

@@ -153,7 +153,9 @@ class Statements(Protocol):
     def write_starts(self, starts: Sequence[LatestStart]) -> Steps[None]:
         """Replaces the latest starts of locked scopes."""
 
-    def cost_arguments(self, gates: Sequence[str], most: int | None, priority: int) -> Steps[list[tuple[str, str, str | None]]]:
+    def cost_arguments(
+        self, gates: Sequence[str], most: int | None, priority: int
+    ) -> Steps[list[tuple[str, str, str | None]]]:
         """The gates, handler and arguments (JSON text, with at least the numbers) of runs with these gates.
 
         These are the first `most` held runs of this priority in each group, by their due time. With None, they are all

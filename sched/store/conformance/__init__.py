@@ -48,3 +48,4 @@ from rota.sched.store.conformance.tenant_keys import *
 from rota.sched.store.conformance.testbed import *
 from rota.sched.store.conformance.turns import *
 from rota.sched.store.conformance.upsert import *
+from rota.sched.store.conformance.urgent import *

@@ -293,7 +293,10 @@ def test_the_number_of_held_runs_does_not_slow_down_the_next_start(house):
         house.sql("analyze rota.run")
         lanes = Plan(house, _alone(admission.GROUPS, {"most": 500, "after": ""}))
         admit = Plan(
-            house, _alone(admission.ADMIT, {"member": member, "groups": [gates], "numbers": [10], "priorities": [0], "paced": []})
+            house,
+            _alone(
+                admission.ADMIT, {"member": member, "groups": [gates], "numbers": [10], "priorities": [0], "paced": []}
+            ),
         )
         assert admit.root["Actual Rows"] == 10
         for plan in (lanes, admit):

@@ -190,23 +190,7 @@ def look(  # noqa: PLR0913 - each is an input of the decision
         else:
             lines[LineName(section.name, queue_in(head) if marks.queues.weights else "")].append(section)
 
-    short: list[str] = []
-    long: dict[LineName, _Part] = {}
-    for name, line in lines.items():
-        turn = _latest_turn(limits, {}, name)
-        since, place = marks.scans.get(name, ("", ""))
-        place = place if since == turn else turn
-        size = marks.sizes.get(name, marks.window)
-        found = yield from _after(store, line, place, size + 1)
-        if len(found) <= min(size, marks.window):
-            short += found
-            marks.sizes.pop(name, None)
-        else:
-            starts = tuple(section.start for section in line if size >= marks.window)
-            recent = [*(each for each in marks.arrived if each not in marks.started), *marks.started]
-            spare = [each for each in recent if each.startswith(starts)]
-            long[name] = _Part(place, found[:size], spare)
-
+    short, long = yield from _read_lines(store, marks, lines, limits)
     in_windows = [gates for part in long.values() for gates in part.gates]
     spares = [gates for part in long.values() for gates in part.spare]
     if long and not any_closed:
@@ -229,13 +213,46 @@ def look(  # noqa: PLR0913 - each is an input of the decision
 
     windows = [Window(name, among(part.gates), among(part.spare), marks.enough) for name, part in long.items()]
     whole = [*waiting, *among(short)]
-    turns = plan(limits, slots, whole, now, most, windows=windows, weights=marks.queues.weights, chance=marks.chance, starts=marks.starts)
+    turns = plan(
+        limits,
+        slots,
+        whole,
+        now,
+        most,
+        windows=windows,
+        weights=marks.queues.weights,
+        chance=marks.chance,
+        starts=marks.starts,
+    )
     if dry and (turns.take or not most):
         return turns
     marks.urgent, marks.starts = after, dict([*(turns.starts or {}).items()][-_COUNTED:])
     if any(after.values()):
         turns = turns._replace(wait=min(turns.wait, marks.scan_pause))
     return _move_on(marks, long, limits, turns)
+
+
+def _read_lines(
+    store: Store, marks: Bookmarks, lines: Mapping[LineName, Sequence[_Section]], limits: Mapping[str, StoredLimit]
+) -> Steps[tuple[list[str], dict[LineName, _Part]]]:
+    """The gates of all groups of the short lines, and the next window of each long line."""
+    short: list[str] = []
+    long: dict[LineName, _Part] = {}
+    for name, line in lines.items():
+        turn = _latest_turn(limits, {}, name)
+        since, place = marks.scans.get(name, ("", ""))
+        place = place if since == turn else turn
+        size = marks.sizes.get(name, marks.window)
+        found = yield from _after(store, line, place, size + 1)
+        if len(found) <= min(size, marks.window):
+            short += found
+            marks.sizes.pop(name, None)
+        else:
+            starts = tuple(section.start for section in line if size >= marks.window)
+            recent = [*(each for each in marks.arrived if each not in marks.started), *marks.started]
+            spare = [each for each in recent if each.startswith(starts)]
+            long[name] = _Part(place, found[:size], spare)
+    return short, long
 
 
 def _urgent(store: Store, marks: Bookmarks) -> Steps[tuple[list[str], dict[int, str]]]:
@@ -252,9 +269,8 @@ def _within_caps(store: Store, groups: Collection[HeldGroup], queues: Collection
     found = [group for group in groups if group.queue in queues]
     if others := [group for group in groups if group.priority and group.queue not in queues]:
         rooms = yield from store.urgent_rooms({UrgentLane(group.queue, group.priority) for group in others})
-        for group in others:
-            if room := rooms.get(UrgentLane(group.queue, group.priority)):
-                found.append(group._replace(held=min(group.held, room)))
+        room = {group: rooms.get(UrgentLane(group.queue, group.priority), 0) for group in others}
+        found += [group._replace(held=min(group.held, room[group])) for group in others if room[group]]
     return found
 
 

@@ -14,9 +14,9 @@ from rota.sched.store.postgres.fragments import (
     SAME_RUN,
     WAKE_CHANNEL,
     alone,
+    any_priority,
     covers,
     gates,
-    any_priority,
     key_of,
     tick,
 )

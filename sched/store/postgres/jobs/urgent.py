@@ -18,7 +18,9 @@ _DUE = f"{_JOBS} and j.queue = lane.queue and {urgency('j')} = lane.priority and
 _READY = f"{is_urgent('r')} and r.ready_at is not null"
 DUE_JOB = f"{_DUE} and (j.schedule is null) = true"
 DUE_SCHEDULE = f"{_DUE} and (j.schedule is null) = false and (j.waits_for is null or {NO_OWN_RUN})"
-READY_RUN = f"{_READY} and r.queue = lane.queue and {urgency('r')} = lane.priority and r.ready_at <= now() and r.{PENDING}"
+READY_RUN = (
+    f"{_READY} and r.queue = lane.queue and {urgency('r')} = lane.priority and r.ready_at <= now() and r.{PENDING}"
+)
 """The conditions that a claim takes job `j` or run `r` from an urgent `lane`."""
 
 
