@@ -187,7 +187,7 @@ REASON = {"reason": Annotated[text("The reason, for the record of the job or the
 
 # The options that define a job. `submit`, `update` and files of jobs share them.
 
-WHOLE = ("max_runs", "catchup_limit", "attempts", "business_day")
+WHOLE = ("max_runs", "catchup_limit", "attempts", "business_day", "priority")
 """The options that take a whole number or `none`."""
 RECURRING = ("cron", "every", "rrule")
 KINDS = ("at", "after", *RECURRING)
@@ -225,6 +225,12 @@ DEFINITION = {
         "D",
     ),
     "expect": text("Report the schedule as overdue after this time without a successful run.", "D"),
+    "priority": text("From 0 to 9, the most urgent. Default: the handler's, or 0.", "N"),
+    "deadline": text(
+        "Report a run as late if it has not succeeded this long after its tick. A job that runs once can have a time instead.",
+        "D",
+    ),
+    "on_late": text("The handler that hears of a late run. Default: that of the job's handler or app.", "HANDLER"),
 }
 """The options that define when a job runs and how its runs are handled, by parameter name."""
 

@@ -90,7 +90,7 @@ class OptionGroup(NamedTuple):
 
 GROUPS = (
     OptionGroup("Filters", "rota dead", "--queue", "--until"),
-    OptionGroup("Job options", "rota submit", "--at", "--expect"),
+    OptionGroup("Job options", "rota submit", "--at", "--on-late"),
     OptionGroup("Process options", "rota scheduler", "--lease", "--log-level"),
 )
 SIBLINGS = {

@@ -64,7 +64,7 @@ def _import(client: Client | None, found: Any, stored: Mapping[str, Any] | None)
     if found.note:
         left = f"{where}: {found.note}, but Rota still has a schedule with this name: end it with {cancel}"
         return {"error": left} if stored and not found.declared else {"note": found.note}
-    (call, timeout), when = found.tick, found.when
+    (call, timeout, priority), when = found.tick, found.when
     # Keep the stored start of an interval. Beat moves the start with each run, so a second import would conflict with
     # the first.
     if stored and when.every and not when.max_runs and (before := stored_schedule(stored["schedule"])):
@@ -74,11 +74,11 @@ def _import(client: Client | None, found: Any, stored: Mapping[str, Any] | None)
         row["owed"] = rfc3339(found.owed)
     try:
         if client is None:
-            new_job(call, when, name=found.name, timeout=timeout)
+            new_job(call, when, name=found.name, timeout=timeout, priority=priority)
             return row
         if "owed" in row:  # submit the overdue run first: an import skips it once the schedule exists
-            client.submit(call, key=f"celery-beat:{found.name}:{row['owed']}", timeout=timeout)
-        ref = client.submit(call, when, name=found.name, timeout=timeout)
+            client.submit(call, key=f"celery-beat:{found.name}:{row['owed']}", timeout=timeout, priority=priority)
+        ref = client.submit(call, when, name=found.name, timeout=timeout, priority=priority)
     except Conflict:
         return {"error": f"{where}: a different schedule has this name: to replace it, run {cancel} and import again"}
     except (Refused, UsageError) as error:

@@ -40,7 +40,7 @@ lazy from rota.sched.model.declared_schedules import stored_schedule
 lazy from rota.sched.model.edits import Edited
 lazy from rota.sched.model.filters import split_pairs
 lazy from rota.sched.model.job import Call, JobRef
-lazy from rota.sched.model.names import find_handler
+lazy from rota.sched.model.names import check_on_late, find_handler
 lazy from rota.sched.model.waits import AWAITED, waits_for
 lazy from rota.sched.timing.advice import advice
 lazy from rota.sched.timing.schedule import Schedule
@@ -153,6 +153,7 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
         known = client.run(client.store.handlers())
         row = find_handler(handler, known)
         check_args(row.schema, args := exact(args, row.name, {row.name: row}), handler)
+        check_on_late(policy.get("on_late"), known)
         advise_queue(options["queue"], known)
         call = Call(row.name, args, options["queue"] or row.queue)
         members = _members(client, reading, **needs)
@@ -278,6 +279,8 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
     if queue is not None:
         values["queue"] = queue
         advise_queue(queue, client.run(client.store.handlers()))
+    if values.get("on_late"):
+        check_on_late(values["on_late"], client.run(client.store.handlers()))
     done = client.update(target, when, **change, **values)
     waiting = None if done.due else client.get(done.job_id).job
     awaited = AWAITED.get(waits_for(waiting)) if waiting else None

@@ -19,7 +19,7 @@ from rota.sched.handlers.secret_places import sealed
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.job import Call, NewJob
 from rota.sched.model.job_graph import check_once
-from rota.sched.model.names import HandlerRow, find_handler
+from rota.sched.model.names import HandlerRow, check_on_late, find_handler
 from rota.sched.model.request import Submission, new_job
 from rota.sched.timing.advice import advice
 from rota.sched.timing.schedule import Schedule, When, as_given
@@ -31,6 +31,8 @@ OPTIONS |= {"in": "after", "timezone": "tz"}
 """The options that a row can have, by their folded names."""
 _OF_ONE_JOB = ("needs", "regardless")
 """The options of a submit that no row can have."""
+_USUAL_ARGUMENTS = ("priority", "deadline", "on_late")
+"""For a handler that accepts any argument name, these columns are arguments, unless they begin with `job.`."""
 _NOT_TEXT = {
     "args": {"type": "object"},
     "meta": {"type": "object"},
@@ -205,6 +207,7 @@ class RowJobs:
         if not (definition.keys() & set(RECURRING) or is_local(definition.get("at", "").replace(" ", "T"))):
             definition.pop("tz", None)  # it is for the other rows, or for the arguments
         when, policy = defined(definition)
+        check_on_late(policy.get("on_late"), self._known)
         for sentence in advice(when) if isinstance(when, Schedule) else ():
             self._warn(sentence)
         return when, policy
@@ -227,6 +230,8 @@ def _meaning(column: str, schema: Mapping[str, Any]) -> tuple[bool, str]:
         )
     option = OPTIONS.get(folded(column))
     if option not in {None, "handler", "args"} and schema.get("additionalProperties", True) is not False:
+        if option in _USUAL_ARGUMENTS:
+            return False, name
         raise ColumnError(
             f"the column {column!r} can be an option or an argument, because the handler accepts any argument name: "
             f"call it job.{option} or args.{column}"

@@ -59,6 +59,18 @@ def policies(job: Row) -> str:
     return ", ".join(_policy(name, value) for name, value in stored.items() if name not in _TIMES)
 
 
+_URGENCY = ("priority", "deadline", "on_late", "implied")
+
+
+def urgency(row: Row) -> str:
+    """Describes the priority, the deadline and the `on_late` of a job or live run."""
+    priority, deadline, on_late = (stored_field(row.get("policy"), name) for name in _URGENCY[:3])
+    if isinstance(deadline, int | float):
+        deadline = f"{duration_text(deadline)} after the tick"
+    named = {"priority": priority, "deadline": deadline, "on_late": on_late}
+    return ", ".join(f"{name} {value}" for name, value in named.items() if value)
+
+
 def _policy(name: str, value: object) -> str:
     if isinstance(value, list):
         more = [f"and {len(value) - 5} more"] if len(value) > 5 else []
@@ -287,8 +299,11 @@ def _future(view: JobView, job: Row) -> Iterator[str]:
     yield f"  args {arguments(job)}"
     if job["runs_left"] is not None:
         yield f"  ends after {count_text(job['runs_left'], 'more run')}"
-    if job["policy"]:
-        yield f"  own policy: {brief(job['policy'])}"
+    if text := urgency(job):
+        yield f"  {text}"
+    own = job["policy"]
+    if own := {name: own[name] for name in own if name not in _URGENCY} if isinstance(own, dict) else own:
+        yield f"  own policy: {brief(own)}"
     if job["paused"] or job["queue_paused"] or job["held"]:
         yield f"  {job_state(job)}"
     for change in job["changes"]:
@@ -342,6 +357,8 @@ def log_line(line: Mapping[str, Any]) -> str:
 
 def _live(run: Row, handler: HandlerRow | None) -> Iterator[str]:
     running = run["state"] == "running"
+    if text := urgency(run):
+        yield f"  {text}"
     if running:
         timeout = stored_field(run["policy"], "timeout") or (handler.options.get("timeout") if handler else None)
         yield f"  begun at {run['begun_at']} by worker {run['owner']}" + (

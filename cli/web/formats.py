@@ -212,6 +212,7 @@ _ALL: dict[str, Callable[..., Any]] = {
     "percent": lambda part: f"{part:.0%}",
     "plain": plain,
     "policies": rows.policies,
+    "urgency": rows.urgency,
     "reason": rows.reason,
     "run_id": run_id,
     "runs": lambda number: count_text(int(number), "run"),

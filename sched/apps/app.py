@@ -24,7 +24,7 @@ from rota.sched.handlers.discovery import import_package, qualified_name
 from rota.sched.handlers.handler import Handler, HandlerOptions, Reaction
 from rota.sched.handlers.hooks import Hook, submit_hook
 from rota.sched.model.job import Call, OnConflict
-from rota.sched.model.policy import DEFAULTS, Duration, Reacting, Retry, given, positive
+from rota.sched.model.policy import Duration, Reacting, Retry, positive
 from rota.sched.model.request import Submission, new_job
 from rota.sched.timing.calendars import Calendar, Days, check_own_name
 from rota.sched.timing.schedule import Schedule
@@ -312,7 +312,7 @@ class App:
         for option in get_args(Reaction):
             if (reacting := getattr(handler, option)) is not None:
                 self._check_reaction(reacting, option)
-        if defaults := given({name: getattr(handler, name) for name in DEFAULTS}):
+        if defaults := handler._for_jobs:  # noqa: SLF001 - no part of the public interface
             self._job_defaults[handler.name] = defaults
         handler.app, handler.hooks = self, self.run_hooks
         self.handlers[handler.name] = handler

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
+from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 from rota.sched.base.arguments import check_text
@@ -43,7 +44,7 @@ from rota.sched.model.edits import (
 from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.model.inheritance import CHECKSUM
 from rota.sched.model.job import ORIGIN, Call, NewJob
-from rota.sched.model.names import HandlerRow, unambiguous
+from rota.sched.model.names import HandlerRow, check_on_late, unambiguous
 from rota.sched.model.needs import check_size
 from rota.sched.model.request import Options, Submission, new_job
 from rota.sched.model.steps import NAME_LIMIT, NewSignal, check_name, new_signal
@@ -81,11 +82,11 @@ class SubmitCommand(NamedTuple):
 
     @property
     def handlers(self) -> set[str]:
-        """The handlers of the job and of the new jobs in its `needs`, recursively."""
+        """The handlers of the job and of the new jobs in its `needs`, recursively, and their `on_late`."""
         found = [self.submission]
         for each in found:
             found.extend(member for member in each.needs or () if isinstance(member, Submission))
-        return {each.call.handler for each in found}
+        return {name for each in found for name in (each.call.handler, each.on_late) if isinstance(name, str)}
 
 
 Command = SubmitCommand | Callable[["Store"], "Plan[dict[str, Any]]"]
@@ -438,7 +439,9 @@ def _resolved(submission: Submission, known: Mapping[str, HandlerRow]) -> tuple[
         raise UsageError(f"meta has the key {CHECKSUM}, which only Rota sets: use another one")
     row = unambiguous(call.handler, known.get(call.handler))
     check_args(row.schema, call.args, row.name)
-    call = Call(row.name, call.args, row.queue)
+    check_on_late(submission.on_late, known)
+    app: Any = SimpleNamespace(submit_hooks=(), _job_defaults={row.name: row.options})  # as far as `new_job` reads it
+    call = Call(row.name, call.args, row.queue).of(app, None)
     if not submission.needs:
         return call, submission.options
     members = list(submission.needs)

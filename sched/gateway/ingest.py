@@ -110,7 +110,7 @@ class Ingest(Inbox):
         """Stores the jobs of these commands, and empties the list."""
         if not submits:
             return
-        names = sorted({command.submission.call.handler for _, command in submits})
+        names = sorted({name for _, command in submits for name in command.handlers})
         known = await self.patiently(self._store.handlers(names), submits[0][0])
         jobs: list[_Submit] = []
         for delivery, command in submits:

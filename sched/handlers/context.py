@@ -116,7 +116,14 @@ class Context(Protocol):
 
     @property
     def deadline(self) -> datetime | None:
-        """The time at which the timeout expires, by this host's clock. None if there is no timeout."""
+        """The time at which the timeout expires, by this host's clock. None if there is no timeout.
+
+        This is not the job's option `deadline`, which never stops a run.
+        """
+
+    @property
+    def priority(self) -> int:
+        """The priority of the run, from 0 to 9. One-off jobs that this run submits inherit it, unless their handler has one."""
 
     @property
     def cancelled(self) -> bool:

@@ -22,7 +22,7 @@ from rota.sched.handlers.together import Items, Together
 from rota.sched.model.job import Call, Origin
 from rota.sched.model.limits import Limit
 from rota.sched.model.limits.cost import Cost, check_cost
-from rota.sched.model.policy import Duration, Retry, check_priority, given, is_instant, positive
+from rota.sched.model.policy import DEFAULTS, Duration, Retry, check_priority, given, is_instant, positive
 lazy from rota.sched.handlers.context import Context
 lazy from rota.sched.handlers.hooks import Hook
 lazy from rota.sched.model.late import LateRun
@@ -152,9 +152,14 @@ class Handler[**P, R]:
         }
         on_dead = {whose: to._as_reaction(option) for whose, (to, option) in reacting.items() if to} or None  # noqa: SLF001 - no part of the public interface
         of_runs = {"retry": self.retry.numbers(), "timeout": self.timeout, "limit": limit, "on_dead": on_dead}
-        return given({**of_runs, "priority": self.priority, "deadline": self.deadline})
+        return given(of_runs) | self._for_jobs
 
-    def _as_reaction(self, option: Reaction) -> dict[str, str]:
+    @property
+    def _for_jobs(self) -> dict[str, Any]:
+        """The options that a submit writes into the job (`Policy.with_defaults`)."""
+        return given({name: getattr(self, name) for name in DEFAULTS})
+
+    def _as_reaction(self, option: Reaction) -> dict[str, Any]:
         """Returns the data that a store needs to submit this handler for a dead, cancelled or late run.
 
         Raises UsageError if the handler does not take a `DeadRun`, a `CancelledRun` or a `LateRun`, as the option requires.
@@ -173,7 +178,7 @@ class Handler[**P, R]:
         with suppress(NoRetry, UnknownArgument):
             only = set(self.schema["required"]) <= {first}
             if only and isinstance(self._arguments.load({first: example})[first], kind):
-                return {"handler": self.name, "queue": self.queue, "parameter": first}
+                return {"handler": self.name, "queue": self.queue, "parameter": first, **self._for_jobs}
         raise UsageError(
             f"handler {self.name} cannot be used as {option}: give it one parameter for the run, "
             f"as in `def {name_of(self.function)}({word}: rota.{kind.__name__})`"

@@ -205,7 +205,8 @@ def update_to(job: NewJob, by: str, reason: str | None = None) -> Update:
     own = job.policy
     retry = own.retry and {name: own.retry.get(name) for name in NUMBERS}  # None removes a number
     parts = {"queue": job.queue, **{name: getattr(own, name) for name in OWN}, "retry": retry}
-    return Update(by, reason, when=job.when, args=json.loads(job.args), parts=parts, checked=True, from_code=True)
+    args, implied = json.loads(job.args), own.implied or ()
+    return Update(by, reason, when=job.when, args=args, parts=parts, checked=True, from_code=True, implied=implied)
 
 
 def _definition(row: Mapping[str, Any]) -> Definition:

@@ -247,6 +247,7 @@ class Update(Change[Edited]):
         signature that workers have announced may be older.
     digest: a short hash of its AMQP message, which distinguishes a copy from another update with the same id.
     dry_run: give the answer, and change nothing.
+    implied: those of `parts` that come from the handler (`Policy.implied`).
     """
 
     when: When | None = None
@@ -258,6 +259,7 @@ class Update(Change[Edited]):
     arg: Mapping[str, Any] | None = None
     digest: str | None = None
     dry_run: bool = False
+    implied: Sequence[str] = ()
 
     def __post_init__(self) -> None:
         Change.__post_init__(self)
@@ -359,7 +361,7 @@ class Definition:
     def to_json(self) -> dict[str, Any]:
         """Returns the fields by name, in the form of the job's record of changes."""
         when = {} if self.when is None else self.when.to_json()
-        return {**when, **self.policy.to_json(), "args": loads(self.args), "queue": self.queue}
+        return {**when, **replace(self.policy, implied=None).to_json(), "args": loads(self.args), "queue": self.queue}
 
 
 def revised(job_id: str, old: Definition, update: Update, now: datetime, cursor: datetime) -> Definition:
@@ -373,7 +375,7 @@ def revised(job_id: str, old: Definition, update: Update, now: datetime, cursor:
         args=with_args(args, update.arg) if update.arg else args,
         queue=update.parts.get("queue", old.queue),
         when=_anchored(old.when, _revised_when(job_id, old.when, update, now), now, cursor),
-        policy=_revised_policy(old.policy, update.parts),
+        policy=_revised_policy(old.policy, update),
     )
     requests.check_policy(new.policy, new.when)
     if new.when != old.when:
@@ -382,11 +384,12 @@ def revised(job_id: str, old: Definition, update: Update, now: datetime, cursor:
     return new
 
 
-def _revised_policy(old: Policy, parts: Mapping[str, Any]) -> Policy:
-    own = {name: value for name, value in parts.items() if name in _POLICY}
+def _revised_policy(old: Policy, update: Update) -> Policy:
+    own = {name: value for name, value in update.parts.items() if name in _POLICY}
     if isinstance(own.get("retry"), dict):
         own["retry"] = given({**(old.retry or {}), **own["retry"]}) or None
-    return Policy.from_json(given({**old.to_json(), **own})) if own else old
+    implied = sorted({*(old.implied or ())} - own.keys() | {*update.implied}) or None
+    return Policy.from_json(given({**old.to_json(), **own, "implied": implied})) if own else old
 
 
 def _revised_when(job: str, old: When | None, update: Update, now: datetime) -> When:

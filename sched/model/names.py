@@ -94,6 +94,14 @@ def find_handler(name: str, known: dict[str, HandlerRow]) -> HandlerRow:
     return unambiguous(name, known[name])
 
 
+def check_on_late(name: object, known: Mapping[str, HandlerRow]) -> None:
+    """Raises NotFound if a job names an `on_late` that no worker has announced."""
+    if isinstance(name, str) and name not in known:
+        raise NotFound(
+            f"no worker has announced on_late {name!r}: check the name, or start a worker that has this handler"
+        )
+
+
 def own_name(task: str, known: Collection[str]) -> str:
     """Rota's name for a hosted task or one of Django. The two differ for long or unusual names, so a `known` one decides."""
     return django if (django := name_of_path(task)) in known else name_of(task)

@@ -16,7 +16,7 @@ from rota.sched.base.ids import new_job_id
 from rota.sched.base.tracing import checked
 from rota.sched.model.attempts import LOG
 from rota.sched.model.job import NewJob
-from rota.sched.model.policy import Policy
+from rota.sched.model.policy import MOST_URGENT, Policy
 from rota.sched.timing.schedule import Once
 lazy from rota.sched.model.names import Announced
 lazy from rota.sched.model.run import Run
@@ -118,11 +118,17 @@ def jobs_for(run: Run, rows: Sequence[Announced], *, recovered: bool = False) ->
     return [report(run, to, fields, replace(policy, after_alert=to == alert or None)) for to in targets]
 
 
-def report(run: Run, to: Mapping[str, str], fields: Mapping[str, Any], own: Policy) -> NewJob:
-    """Returns a job for the `reaction` to a run. It inherits the run's tenant, `meta` and trace."""
+def report(run: Run, to: Mapping[str, Any], fields: Mapping[str, Any], own: Policy) -> NewJob:
+    """Returns a job for the `reaction` to a run. It inherits the run's tenant, `meta` and trace.
+
+    It gets the priority and the deadline of its handler. If that has no priority, it inherits the run's.
+    """
     same = {name: getattr(run, name) for name in ("job_id", "scheduled_for", "handler", "queue", "tenant")}
     rest, policy = json.dumps({**same, **fields}, ensure_ascii=False)[1:], policy_of(run)
     args = f'{{{json.dumps(to["parameter"])}:{{"args":{run.args},{rest}}}'  # parsing `args` could round numbers
+    priority = own.priority or to.get("priority", policy.get("priority"))
+    priority = priority if type(priority) is int and 0 < priority <= MOST_URGENT else None
+    own = replace(own, priority=priority, deadline=to.get("deadline"))
     own = replace(own, meta=policy.get("meta"), trace=checked(policy.get("trace")))
     return NewJob(new_job_id(), to["queue"], to["handler"], args, Once(), "", run.tenant, policy=own)
 

@@ -58,7 +58,7 @@ _NOT_OPTIONS = frozenset(("trace", *_NOTES, *_RETIRED))
 class Reacting(Protocol):
     """The part of a `Handler` that the option `on_late` uses."""
 
-    def _as_reaction(self, option: Literal["on_late"]) -> dict[str, str]: ...
+    def _as_reaction(self, option: Literal["on_late"]) -> dict[str, Any]: ...
 
 
 class _DefaultCount(int):

@@ -150,6 +150,10 @@ class RunContext(CallingRun, SharingRun):
         return self._attempt.run.tenant
 
     @property
+    def priority(self) -> int:
+        return self._whole.policy.priority or 0
+
+    @property
     def meta(self) -> Mapping[str, Any]:
         return deepcopy(self._attempt.policy.meta) or {}
 

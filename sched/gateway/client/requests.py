@@ -90,7 +90,7 @@ class _Writer:
             items, own["needs"] = listed(own["needs"]), []
             check_size(len(self.calls), depth)
         job = new_job(local, when, **own)
-        policy = job.policy.to_json()
+        policy = job.policy.requested.to_json() | {"priority": options.get("priority")}  # a 0 overrides the handler's
         members = [self._member(n, item, depth) for n, item in enumerate(items)]
         fields = {
             "handler": call.handler,

@@ -29,7 +29,7 @@ from rota.sched.model.declared_schedules import (
 )
 from rota.sched.model.edits import Cancel, Pause, next_ticks
 from rota.sched.store.common.calendars import bound, read_calendars, stored_bound, write_calendar
-from rota.sched.store.common.calls_by_name import unchecked, with_seals
+from rota.sched.store.common.calls_by_name import completed, unchecked
 from rota.sched.store.common.changes import LockedJob, note_declared
 from rota.sched.store.common.large_args import whole
 from rota.sched.store.common.schedule_jobs import after_end, continue_at, end_locked, memory_of, retimed, schedule_of
@@ -70,7 +70,7 @@ def apply_schedules(  # noqa: PLR0913 - the whole request
     keeps: selects the stored schedules of this app that have to stay as they are.
     """
     yield from store.lock_declarations()
-    jobs = yield from with_seals(store, jobs, unchecked(jobs))
+    jobs = yield from completed(store, jobs, unchecked(jobs))
     ids = yield from store.declared_jobs(app, [str(job.name) for job in jobs])
     named, tenants = {}, {job.name: job.tenant for job in jobs}
     for brief in (yield from store.rows("schedule", Filter(jobs=ids, limit=None))) if ids else ():

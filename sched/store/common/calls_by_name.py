@@ -1,10 +1,14 @@
-"""Encrypts the secrets of jobs that were submitted as `Call(NAME, ARGS)`, by the schemas that workers have announced."""
+"""Completes jobs that were submitted as `Call(NAME, ARGS)` from what workers have announced.
+
+They get the options that their handlers give to jobs, and their secrets are encrypted.
+"""
 
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 lazy from rota.sched.handlers.secret_places import sealed
+lazy from rota.sched.model.edits import Definition
 lazy from rota.sched.model.hosted_tasks import ENVELOPES
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.model.names import HandlerRow
@@ -20,14 +24,14 @@ _OF_DJANGO = {"args", "kwargs", "task"}
 
 
 def unchecked(jobs: Sequence[NewJob]) -> list[NewJob]:
-    """The jobs and members that may have a secret as plain text.
+    """The jobs and members that may lack their handler's options, or have a secret as plain text.
 
-    `handler.call` has encrypted the secrets of a job that has a result type, and the gateway has checked a job with a
-    submitter. Hosted tasks have no secret arguments.
+    `handler.call` has made a job that has a result type, and the gateway has completed a job with a submitter. Hosted
+    tasks bring their own options, and have no secret arguments.
     """
     everyone = (each for job in jobs for each in (job.family if job.needs else (job,)))
     by_name = (job for job in everyone if job.returns is None and job.submitter is None)
-    return [job for job in by_name if _TEXT.search(job.args) and not _is_task(job)]
+    return [job for job in by_name if not (_TEXT.search(job.args) and _is_task(job))]
 
 
 def _is_task(job: NewJob) -> bool:
@@ -35,22 +39,31 @@ def _is_task(job: NewJob) -> bool:
     return bool(names == _OF_DJANGO or names & ENVELOPES.keys())
 
 
-def with_seals(store: Store, jobs: Sequence[NewJob], by_name: Sequence[NewJob]) -> Steps[Sequence[NewJob]]:
-    """Returns `jobs`, in which those `by_name` have their secrets encrypted. Raises SealError if that needs a key."""
-    names = sorted({job.handler for job in by_name})
-    known = dict((yield from store.handlers(names).steps()) if names else {})
-    if rivals := [f"{app}.{row.name}" for row in known.values() for app in row.rivals]:
-        known |= yield from store.handlers(rivals).steps()
-    args = {}
+def completed(store: Store, jobs: Sequence[NewJob], by_name: Sequence[NewJob]) -> Steps[Sequence[NewJob]]:
+    """Returns `jobs`, in which those `by_name` are complete. Raises SealError if a secret needs a key."""
+    known = yield from announced(store, (job.handler for job in by_name))
+    args, policies = {}, {}
     for job in by_name:
-        if row := _handler_of(job, known):
+        row = handler_of(job, known)
+        if (own := job.policy.with_defaults(row.options if row else {})) is not job.policy:
+            policies[job.id] = own
+        if row and _TEXT.search(job.args):
             given = json.loads(job.args)
             if (new := sealed(row.schema, given)) != given:
                 args[job.id] = args_text(new)
-    return _with_args(jobs, args) if args else jobs
+    return _changed(jobs, args, policies) if args or policies else jobs
 
 
-def _handler_of(job: NewJob, known: Mapping[str, HandlerRow]) -> HandlerRow | None:
+def announced(store: Store, handlers: Iterable[str]) -> Steps[dict[str, HandlerRow]]:
+    """Reads the announcements of handlers for `handler_of`."""
+    names = sorted({*handlers})
+    known = dict((yield from store.handlers(names).steps()) if names else {})
+    if rivals := [f"{app}.{row.name}" for row in known.values() for app in row.rivals]:
+        known |= yield from store.handlers(rivals).steps()
+    return known
+
+
+def handler_of(job: NewJob | Definition, known: Mapping[str, HandlerRow]) -> HandlerRow | None:
     """If several apps have the handler's name, the job's queue decides."""
     if (first := known.get(job.handler)) is None:
         return None
@@ -58,15 +71,20 @@ def _handler_of(job: NewJob, known: Mapping[str, HandlerRow]) -> HandlerRow | No
     return max(rows, key=lambda row: (row.queue == job.queue, job.queue in row.queues))
 
 
-def _with_args(jobs: Sequence[NewJob], args: Mapping[str, str]) -> list[NewJob]:
-    """Replaces arguments by the ids of their jobs. It renews the request hashes, which would let a reader test guesses."""
-    done, hashes = dict[str, NewJob](), graph({})
+def _changed(jobs: Sequence[NewJob], args: Mapping[str, str], policies: Mapping[str, Policy]) -> list[NewJob]:
+    """Replaces arguments and policies by the ids of their jobs.
+
+    With new arguments it renews the request hashes, which would let a reader test guesses.
+    """
+    done, hashes, resealed = dict[str, NewJob](), graph({}), {*args}
 
     def renewed(job: NewJob) -> NewJob:
         if job.id not in done:
             needs = tuple(each if isinstance(each, str) else renewed(each) for each in job.needs)
-            new = job._replace(args=args.get(job.id, job.args), needs=needs)
-            if new.request and new != job:
+            new = job._replace(args=args.get(job.id, job.args), policy=policies.get(job.id, job.policy), needs=needs)
+            if any(not isinstance(each, str) and each.id in resealed for each in needs):
+                resealed.add(job.id)
+            if new.request and job.id in resealed:
                 own = Policy(**{name: getattr(job.policy, name) for name in (*OWN, "implied", "app")})
                 new = new._replace(request=hashes.with_members(request_of(new, own), new))
             done[job.id] = new

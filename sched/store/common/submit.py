@@ -7,7 +7,7 @@ from typing import Any
 
 from rota.sched.base.errors import Refused
 from rota.sched.base.sizes import LARGE, divided, weight
-from rota.sched.store.common.calls_by_name import unchecked, with_seals
+from rota.sched.store.common.calls_by_name import completed, unchecked
 from rota.sched.store.common.order import reserve_places
 from rota.sched.store.transaction import Query, Steps, Transaction
 lazy from rota.sched.model.job import JobRef, NewJob
@@ -34,8 +34,8 @@ def submit_jobs(
         return as_given
 
     def steps() -> Steps[list[JobRef | Refused]]:
-        sealed = yield from with_seals(store, jobs, by_name)
-        return (yield from (as_given if sealed is jobs else submit(sealed)).steps())
+        whole = yield from completed(store, jobs, by_name)
+        return (yield from (as_given if whole is jobs else submit(whole)).steps())
 
     return as_given.with_steps(steps)
 

@@ -29,7 +29,7 @@ create table rota.job (
   handler text not null,
   args jsonb not null,
   json_order text,                           -- the order of the keys in `args` and `meta`, as JSON (sched/store/postgres/key_order.py)
-  policy jsonb,                             -- the job's own retry, timeout, expires and expect; and the meta and trace of its submit
+  policy jsonb,                             -- the job's own options, such as retry and priority; and the meta and trace of its submit
   tenant text,
   submitter text,                           -- the AMQP user; empty for a message without user_id, null for other submits
   order_key text,                           -- jobs with the same order key run one at a time; see the table `order_place`
@@ -680,7 +680,7 @@ create index signal_unread on rota.signal (job_id) where follows and taken_by is
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0911');
+insert into rota.migration values ('0915');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (amqp_user, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

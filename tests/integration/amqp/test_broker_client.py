@@ -165,6 +165,7 @@ async def test_a_locked_order_key_holds_up_only_its_own_commands(store_url, brok
 def test_every_option_of_a_submit_reaches_the_command():
     options = {"key": "k", "queue": "q", "tenant": "t", "retry": {"attempts": 1}, "timeout": 1, "expires": 1}
     options |= {"needs": [CALL], "regardless": True, "order_key": "o", "release_on_dead": True}
+    options |= {"priority": 0, "deadline": "1h", "on_late": "page"}
     once = client_requests.submit(CALL, after(1), {**options, "on_conflict": "keep", "meta": {"a": 1}})
     schedule = client_requests.submit(CALL, every(1), {"name": "n", "expect": 1})
     options = {"key": "k", "on_conflict": "replace", "signal": "go", "signal_key": "1", "max_delay": 1}

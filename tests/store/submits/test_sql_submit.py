@@ -2,7 +2,7 @@
 
 import json
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import psycopg
 import pytest
@@ -91,6 +91,20 @@ def test_a_key_is_shared_with_the_client(client, db):
     ):
         submit(db, args={"n": 1}, key="k")
     assert submit(db, args={"n": 1}, key="other") != job
+
+
+@pytest.mark.parametrize("of_handler", [{}, {"priority": 0}, {"priority": 4, "deadline": 60.0}])
+def test_priority_deadline_and_on_late_are_as_from_the_client(client, db, of_handler):
+    client.run(client.store.announce([HandlerRow("pay", "shop", "mail", {}, of_handler)], ["mail"]))
+    own = [{}, {"priority": 0}, {"deadline": timedelta(seconds=0.5)}]
+    own += [{"priority": 9, "deadline": timedelta(hours=1), "on_late": "send", "order_key": "o"}]
+    for n, options in enumerate(own):
+        job = client.submit(Call("pay", {}, "mail"), key=f"k{n}", **options).id
+        assert submit(db, "pay", key=f"k{n}", **options) == job
+        assert client.get(submit(db, "pay", **options)).job["policy"] == client.get(job).job["policy"]
+    for name, wrong in {"priority": 10, "deadline": "0 s", "on_late": "nobody"}.items():
+        with pytest.raises(psycopg.Error, match=f"^{name} "):
+            submit(db, "pay", **{name: wrong})
 
 
 def test_a_key_holds_until_seven_days_after_its_job_has_ended(client, db, house):

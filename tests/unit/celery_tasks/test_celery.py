@@ -99,6 +99,20 @@ def test_a_task_is_a_job_with_its_name_its_arguments_and_its_id_as_key(celery, s
     assert (run.result, result.get(), result.state) == (5, 5, "SUCCESS")
 
 
+def test_a_priority_counts_as_on_rabbitmq_and_one_of_redis_is_ignored(celery, start):
+    box = start()
+
+    def stored(priority):
+        return box.client.get(celery.note.apply_async(priority=priority).id).job["policy"].get("priority")
+
+    assert [stored(each) for each in (None, 0, 3, 9, 255)] == [None, None, 3, 9, 9]
+    for wrong in (-1, 256, "high"):
+        with pytest.raises(UsageError, match="from 0 to 255"):
+            stored(wrong)
+    celery.conf.broker_transport_options["priority_steps"] = [0, 9]
+    assert stored(9) is None
+
+
 @pytest.mark.parametrize("set_too_late", [False, True])
 def test_no_sandbox_opens_for_an_app_whose_tasks_would_go_to_the_former_broker(celery, set_too_late):
     celery.conf.broker_transport = "memory"

@@ -12,6 +12,7 @@ from celery.beat import BeatLazyFunc
 from kombu import Connection
 from kombu.utils import json as kombu_json
 from rota.contrib.celery import messages
+from rota.contrib.celery.priorities import priority_of
 from rota.contrib.celery.routes import routes_of
 from rota.contrib.celery.transport import Transport
 from rota.contrib.celery_envelope import ENVELOPE
@@ -19,6 +20,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.hosted_tasks import name_of
 from rota.sched.model.job import Call
+from rota.sched.model.policy import given
 from rota.sched.timing.schedule import Schedule, cron, every
 lazy from rota.sched.apps.app import App
 
@@ -32,10 +34,11 @@ _WEEKS = [set(range(first, min(first + 7, 32))) for first in range(1, 32, 7)]
 
 
 class Tick(NamedTuple):
-    """The call that a schedule makes at each of its times, and the call's time limit in seconds."""
+    """The call that a schedule makes at each of its times, the call's time limit in seconds, and its priority."""
 
     call: Call
     timeout: float | None
+    priority: int | None
 
 
 def declare(app: App, celery: Any) -> None:
@@ -56,7 +59,8 @@ def declare_entry(app: App, celery: Any, name: str, entry: Mapping[str, Any]) ->
             headers = {"periodic_task_name": name, **options.get("headers", {})}
             entry = {**entry, "options": options | {"headers": headers}}
         when, tick = times_of(celery, entry["schedule"], relative=bool(entry.get("relative"))), tick_of(celery, entry)
-        app.schedule(own, tick.call, when, (entry.get("options") or {}).get("expect"), timeout=tick.timeout)
+        expect = (entry.get("options") or {}).get("expect")
+        app.schedule(own, tick.call, when, expect, timeout=tick.timeout, **given({"priority": tick.priority}))
     app.schedules[own].built_in, app.schedules[own].of_host = name == CLEANUP, True
     return own
 
@@ -203,7 +207,9 @@ def tick_of(celery: Any, entry: Mapping[str, Any]) -> Tick:
         if not isinstance(lifetime, int | float):
             raise UsageError(f"its option expires is {lifetime!r}: give a number of seconds")
         arguments[ENVELOPE]["lifetime"] = lifetime
-    return Tick(Call(name_of(name), arguments, name_of(queue)), limits[0] or None)
+    return Tick(
+        Call(name_of(name), arguments, name_of(queue)), limits[0] or None, priority_of(celery, route.get("priority"))
+    )
 
 
 def _read(arguments: Mapping[str, Any]) -> messages.Message:

@@ -10,15 +10,21 @@ from typing import Any
 from celery import Task, signals
 from rota.contrib.celery import beat
 from rota.contrib.celery.adoption import app_name, app_of, load, queue_names
+from rota.contrib.celery.priorities import counts_as_redis
 from rota.contrib.celery.routes import TRANSPORT, is_broadcast
 from rota.contrib.celery.transport import Transport
 from rota.sched.apps.app import App
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import UsageError
 from rota.sched.model.hosted_tasks import name_of
+from rota.sched.model.policy import MOST_URGENT
 from rota.sched.store.views import Check
 
-PRIORITY = ("Rota has no priorities within a queue", "give urgent tasks a queue and workers of their own")
+HIGH_PRIORITY = (f"all priorities from {MOST_URGENT} on are equally urgent", f"use 0 to {MOST_URGENT}")
+REVERSED_PRIORITY = (
+    "Rota ignores priorities while the app has settings of Redis, which lets lower numbers go first",
+    'give urgent tasks the higher numbers, set broker_url to "rota://", and remove priority_steps',
+)
 UNREADABLE = (
     "the arguments are one opaque body, which the console, filters and limits cannot read",
     "if you need these, use the serializer json without compression",
@@ -54,6 +60,18 @@ def _warn(name: str, text: str, remedy: str) -> Check:
     return Check(name, "warning", text, remedy)
 
 
+def _priority(celery: Any) -> tuple[str, str]:
+    """The warning for a priority that `_differs`."""
+    return REVERSED_PRIORITY if counts_as_redis(celery) else HIGH_PRIORITY
+
+
+def _differs(celery: Any, priority: object) -> bool:
+    """Whether Rota treats a priority in another way than the app's broker. The usual maximum, 10, needs no warning."""
+    return priority is not None and (
+        counts_as_redis(celery) or (isinstance(priority, int) and priority > MOST_URGENT + 1)
+    )
+
+
 def _settings(celery: Any) -> Iterator[Check]:
     """Checks Celery's settings. The messages contain no values, because some values are secret."""
     conf = celery.conf
@@ -69,8 +87,9 @@ def _settings(celery: Any) -> Iterator[Check]:
     if "auth" in conf.accept_content:
         text = "workers also run jobs that were not sent through Celery, so message signing does not protect them"
         yield _warn("accept_content", text, "restrict who may write to the store")
-    if conf.task_queue_max_priority:
-        yield _warn("task_queue_max_priority", *PRIORITY)
+    for name in ("task_queue_max_priority", "task_default_priority"):
+        if _differs(celery, conf[name]):
+            yield _warn(name, *_priority(celery))
     if conf.task_compression:
         yield _warn("task_compression", *UNREADABLE)
     if django_has("rota.contrib.django") is False:
@@ -83,7 +102,7 @@ def _tasks(celery: Any) -> Iterator[Check]:
     for name, task in sorted(celery.tasks.items()):
         rate = IGNORED_RATE if getattr(task, "rota_limit", None) else SHARED_RATE
         differing = {
-            ("priority", *PRIORITY): task.priority is not None,
+            ("priority", *_priority(celery)): _differs(celery, task.priority),
             ("rate_limit", *rate): task.rate_limit and not celery.conf.worker_disable_rate_limits,
             ("serializer", *UNREADABLE): task.serializer != "json",
             ("compression", *UNREADABLE): getattr(task, "compression", None),
@@ -101,15 +120,16 @@ def _queues(celery: Any) -> Iterator[Check]:
         if is_broadcast(queue):
             text = "a broadcast reaches only the workers that are live, and is not stored as a job"
             yield _warn(where, text, "route tasks that must not be lost to an ordinary queue")
-        if arguments.pop("x-max-priority", None) or queue.max_priority:
-            yield _warn(where, *PRIORITY)
+        if _differs(celery, arguments.pop("x-max-priority", None) or queue.max_priority):
+            yield _warn(where, *_priority(celery))
         limits = [each for each in ("expires", "message_ttl", "max_length", "max_length_bytes") if getattr(queue, each)]
         if ignored := sorted({*arguments, *limits} - {"x-queue-type"}):
             yield _warn(where, f"Rota ignores {', '.join(ignored)}", "use the option expires for tasks that get stale")
     routes = celery.conf.task_routes
     for table in routes if isinstance(routes, list | tuple) else [routes]:
-        if isinstance(table, dict) and any(isinstance(each, dict) and "priority" in each for each in table.values()):
-            yield _warn("task_routes", *PRIORITY)
+        options = table.values() if isinstance(table, dict) else ()
+        if any(isinstance(each, dict) and _differs(celery, each.get("priority")) for each in options):
+            yield _warn("task_routes", *_priority(celery))
 
 
 def _names(celery: Any) -> Iterator[Check]:

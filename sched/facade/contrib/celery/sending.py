@@ -19,6 +19,7 @@ from functools import partial
 from typing import Any
 
 from rota.contrib.celery import messages
+from rota.contrib.celery.priorities import priority_of
 from rota.contrib.celery.routes import sending_app
 from rota.contrib.celery.store_calls import patiently, without_waiting_for_rights
 from rota.sched.base.errors import Conflict, NotFound, Superseded, Unreachable, UsageError
@@ -61,6 +62,7 @@ class Sent:
     order_key: str | None = None
     release_on_dead: bool | None = None
     nesting: int = 0
+    priority: int | None = None
 
     @classmethod
     def of(cls, celery: Any, message: Mapping[str, Any], queue: str) -> Sent:
@@ -78,7 +80,8 @@ class Sent:
             options, ordered = {**(inner.get("options") or {}), **options}, task and celery.tasks.get(inner["task"])
         order = {name: options.get(name, getattr(ordered, name, None)) for name in ("order_key", "release_on_dead")}
         eta, nesting = messages.instant(headers.get("eta")), marks.get(_NESTING) or 0
-        return cls(call, str(headers["id"]), eta, timeout, **order, nesting=nesting)
+        priority = priority_of(celery, message["properties"].get("priority"))
+        return cls(call, str(headers["id"]), eta, timeout, **order, nesting=nesting, priority=priority)
 
     @property
     def when(self) -> Once:
@@ -86,8 +89,8 @@ class Sent:
 
     @property
     def options(self) -> dict[str, Any]:
-        order = given({"order_key": self.order_key, "release_on_dead": self.release_on_dead})
-        return {"timeout": self.timeout, "meta": messages.checksum(self.call.args), **order}
+        more = given({"order_key": self.order_key, "release_on_dead": self.release_on_dead, "priority": self.priority})
+        return {"timeout": self.timeout, "meta": messages.checksum(self.call.args), **more}
 
 
 def _read(arguments: Mapping[str, Any], content_type: str) -> messages.Message:

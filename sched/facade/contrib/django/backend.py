@@ -41,7 +41,7 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
     supports_defer = True
     supports_async_task = True
     supports_get_result = True
-    supports_priority = False
+    supports_priority = True
 
     def __init__(self, alias: str, params: dict[str, Any]) -> None:
         super().__init__(alias, params)
@@ -89,6 +89,7 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
             raise InvalidTask(*error.args) from None
         try:
             check_name(task.queue_name, "queue")
+            task_results.priority_of(task)
             task_results.remember(task)
         except (UsageError, ValueError) as error:
             raise InvalidTask(f"Rota cannot run task {task.module_path}: {error}") from None
@@ -113,7 +114,10 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
         )
         when = Once() if task.run_after is None else at(task_results.aware(task.run_after))
         call = task_results.call_of(result, self._queue_of(task)).of(_app(config.values().get("APP")), None)
-        task_results.change(result, id=submitting.enqueue(call, when, self._job_options(task)).id)
+        options = self._job_options(task)
+        if task_results.has_priority(task):
+            options["priority"] = task_results.priority_of(task)
+        task_results.change(result, id=submitting.enqueue(call, when, options).id)
         send("task_enqueued", type(self), result)
         return result
 

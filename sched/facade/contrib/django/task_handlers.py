@@ -32,7 +32,10 @@ def register(app: App, modules: Iterable[ModuleType]) -> None:
         if not hasattr(app.handlers.get(name), "runs_task"):
             backend = own.get(task.backend) or next(iter(own.values()))
             queue = task.queue_name if task.backend in own else None
-            app.handler(name=name, queue=queue, **backend.handler_options)(_handler(name, backend.alias))
+            priority = (task.priority > 0 and task_results.priority_of(task)) or None
+            app.handler(name=name, queue=queue, priority=priority, **backend.handler_options)(
+                _handler(name, backend.alias)
+            )
     served = {app.name, *(handler.queue for handler in app.handlers.values())}
     # With empty QUEUES, serve the queue of every task.
     of_tasks = {task.queue_name for task in task_results.KNOWN.values()}

@@ -16,6 +16,7 @@ from rota.contrib.django.tasks_api import base
 from rota.sched.base.ids import name_of_path
 from rota.sched.handlers.context import current_run
 from rota.sched.model.job import Call
+from rota.sched.model.policy import MOST_URGENT
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, Row, RowKind
 lazy from rota.sched.store.protocol import Store
@@ -37,6 +38,20 @@ def remember(task: Any) -> str:
     return name
 
 
+def priority_of(task: Any) -> int:
+    """Returns the priority of a task's job. All from MOST_URGENT on are equal. Raises ValueError for a negative one."""
+    if task.priority < 0:
+        raise ValueError(
+            f"its priority is {task.priority}, but none is below 0: give the other tasks a higher one instead"
+        )
+    return min(int(task.priority), MOST_URGENT)
+
+
+def has_priority(task: Any) -> bool:
+    """Whether a task has a priority, or `using` has taken the declared one away."""
+    return bool(task.priority or KNOWN[remember(task)].priority)
+
+
 def call_of(result: Any, queue: str) -> Call:
     """Returns the Rota call for a task that is being enqueued."""
     task = result.task
@@ -47,6 +62,8 @@ def call_of(result: Any, queue: str) -> Call:
         facts["run_after"] = aware(task.run_after).isoformat()
     if queue != task.queue_name:
         facts["queue_name"] = task.queue_name
+    if has_priority(task):
+        facts["priority"] = task.priority
     return Call(remember(task), {"args": result.args, "kwargs": result.kwargs, "task": facts}, queue)
 
 
@@ -100,8 +117,9 @@ def result_of(task: Any, row: Row, backend: str) -> Any:
         workers[-1] = str(row["owner"])
     last = row.get("begun_at") or failed.get(attempts, {}).get("begun_at")
     enqueued = facts.get("enqueued_at") or row["scheduled_for"]
+    priority = facts.get("priority", task.priority)
     result = base.TaskResult(
-        task=_copy(task, backend=backend, queue_name=queue, run_after=_time(facts.get("run_after"))),
+        task=_copy(task, backend=backend, queue_name=queue, priority=priority, run_after=_time(facts.get("run_after"))),
         id=row.get("job_id") or row["id"],
         status=status,
         enqueued_at=_time(enqueued),

@@ -41,9 +41,10 @@ from rota.sched.model.edits import (
 )
 from rota.sched.model.former_times import retimings
 from rota.sched.model.planning import TickPlan
-from rota.sched.model.policy import Policy
+from rota.sched.model.policy import DEFAULTS, Policy
 from rota.sched.model.request import args_text
 from rota.sched.store.common.calendars import held, stored_bound
+from rota.sched.store.common.calls_by_name import announced, handler_of
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
 from rota.sched.timing.edit import Amended, Place, Switch, amend
@@ -241,6 +242,7 @@ class LockedJob:
             return self._unchanged(done["version"], changed=done.get("changed", True), run=done.get("run"))
         old, version = self.old, self.row.version
         new = edits.revised(self.id, old, change, self.row.now, self.place.cursor)
+        new = yield from self._with_defaults(new, change)
         if isinstance(new.when, Schedule):
             new = replace(new, when=(yield from self._with_calendar(new.when)))
         if new.when != old.when or change.run_now:
@@ -272,6 +274,15 @@ class LockedJob:
             dropped=dropped,
             next_ticks=edits.next_ticks(new.when, settled.next, plan.left),
         )
+
+    def _with_defaults(self, new: Definition, change: Update) -> Steps[Definition]:
+        """Gives the job its handler's priority or deadline if the update has removed its own."""
+        removed = [name for name in DEFAULTS if name in change.parts and not change.parts[name]]
+        if change.from_code or not removed:
+            return new
+        row = handler_of(new, (yield from announced(self.store, [new.handler])))
+        defaults = {name: row.options.get(name) for name in removed} if row else {}
+        return replace(new, policy=new.policy.with_defaults(defaults))
 
     def _with_calendar(self, new: Schedule) -> Steps[Schedule]:
         """Binds the new schedule. If it keeps its calendar, it gets the very definition that the old one has."""

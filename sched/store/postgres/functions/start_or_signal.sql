@@ -32,7 +32,7 @@ begin
   end if;
   job := rota.submit(handler, args, queue => queue, tenant => tenant, after => after);  -- it checks the request in any case
   select jsonb_build_object('handler', j.handler, 'queue', j.queue, 'tenant', j.tenant, 'args', rota.canonical_json(j.args), 'key', key,
-    'request', hash, 'when', jsonb_strip_nulls(jsonb_build_object('after', extract(epoch from after)::float8)))::text
+    'policy', j.policy, 'request', hash, 'when', jsonb_strip_nulls(jsonb_build_object('after', extract(epoch from after)::float8)))::text
   into request from rota.job j where j.id = job;
 
   insert into rota.key as k (scope, key, tenant, job_id, request, until)

@@ -9,12 +9,16 @@ create or replace function rota.submit(
   tenant text default null,
   after interval default null,              -- a delay, instead of `at`
   order_key text default null,
-  release_on_dead boolean default false
+  release_on_dead boolean default false,
+  priority integer default null,            -- the handler's by default
+  deadline interval default null,           -- from the job's time; the handler's by default
+  on_late text default null
 ) returns uuid language plpgsql set standard_conforming_strings = on as $$
 #variable_conflict use_column
 declare
   moment constant timestamptz := clock_timestamp();
   delay constant float8 := extract(epoch from submit.after);
+  allowed constant float8 := extract(epoch from submit.deadline);
   due constant timestamptz := coalesce(submit.at, moment + submit.after, moment);
   job constant uuid := encode(set_bit(set_bit(overlay(uuid_send(gen_random_uuid())  -- a UUIDv7
     placing substring(int8send((extract(epoch from moment) * 1000)::bigint) from 3) from 1 for 6), 52, 1), 53, 1), 'hex');
@@ -29,6 +33,8 @@ declare
   cost jsonb;
   with_secrets jsonb;
   plain text;
+  of_handler jsonb;
+  own jsonb;
 begin
   if jsonb_typeof(submit.args) is distinct from 'object' then
     raise exception using errcode = 'invalid_parameter_value',
@@ -55,14 +61,26 @@ begin
   elsif submit.release_on_dead and submit.order_key is null then
     raise exception using errcode = 'invalid_parameter_value',
       message = 'release_on_dead is for jobs that run in order: give an order_key, or leave it out';
+  elsif submit.priority not between 0 and 9 then
+    raise exception using errcode = 'invalid_parameter_value',
+      message = concat('priority is ', submit.priority, ': give a whole number from 0 to 9, the most urgent');
+  elsif allowed <= 0 or submit.deadline > interval '100 years' then
+    raise exception using errcode = 'invalid_parameter_value',
+      message = concat('deadline is ', submit.deadline, ': give more than 0 seconds and at most a hundred years, or leave it out');
+  elsif submit.on_late is not null then
+    if not exists (select from rota.handler h where h.name = submit.on_late) then
+      raise exception using errcode = 'undefined_object',
+        message = concat('on_late ', quote_literal(submit.on_late), ' is unknown: check the name, or start a worker that has this handler');
+    end if;
   end if;
 
   -- The latest announcement of the handler, and all apps that have lately announced it.
   select (array_agg(h.queue order by h.seen_at desc, h.app))[1],
     array_agg(h.app || '.' || h.name order by h.app) filter (where h.seen_at > h.latest - interval '30 min'),
     (array_agg(h.args_schema -> 'cost' order by h.seen_at desc, h.app))[1],
-    (array_agg(case when h.args_schema @? 'strict $.**.writeOnly' then h.args_schema end order by h.seen_at desc, h.app))[1]
-  into target, apps, cost, with_secrets
+    (array_agg(case when h.args_schema @? 'strict $.**.writeOnly' then h.args_schema end order by h.seen_at desc, h.app))[1],
+    (array_agg(case when h.options ?| '{priority,deadline}' then h.options end order by h.seen_at desc, h.app))[1]
+  into target, apps, cost, with_secrets, of_handler
   from (select *, max(seen_at) over () as latest from rota.handler
     where name = short_name and (app_name is null or app = app_name)) h;
   if target is null then
@@ -104,6 +122,16 @@ begin
     end if;
   end if;
 
+  if num_nonnulls(of_handler, submit.priority, allowed, submit.on_late) > 0 then  -- as `Policy.with_defaults`
+    select nullif(jsonb_strip_nulls(jsonb_build_object('priority', submit.priority, 'deadline', allowed, 'on_late', submit.on_late)
+      || jsonb_build_object('implied', jsonb_agg(e.key order by e.key)) || coalesce(jsonb_object_agg(e.key, e.value), '{}')), '{}')
+    into own from jsonb_each(of_handler) e
+    where e.value <> '0' and (e.key = 'priority' and submit.priority is null or e.key = 'deadline' and allowed is null);
+    if submit.priority = 0 and coalesce(of_handler -> 'priority', '0') = '0' then
+      own := nullif(own - 'priority', '{}');
+    end if;
+  end if;
+
   if submit.order_key is not null then
     place := rota.next_position(submit.order_key, 1000000);
   end if;
@@ -114,6 +142,8 @@ begin
       when delay is not null then concat('{"after":', delay, case when delay = trunc(delay) then '.0' end, '}')
       else '{}' end;
     body := concat('[[', to_json(short_name), ',', to_json(target), ',', coalesce(to_json(submit.tenant)::text, 'null'), ',', body,
+      ',{' || nullif(concat_ws(',', '"deadline":' || allowed || case when allowed = trunc(allowed) then '.0' else '' end,
+        '"on_late":' || to_json(submit.on_late)::text, '"priority":' || nullif(submit.priority, 0)), '') || '}',
       ',[' || to_json(submit.order_key)::text || ',' || (submit.release_on_dead is true)::text || ']', '],',
       rota.canonical_json(submit.args), ']');
     hash := encode(sha256(convert_to(body, 'UTF8')), 'hex');
@@ -142,9 +172,9 @@ begin
     end loop;
   end if;
 
-  insert into rota.job (id, part, queue, next_run_at, scheduled_for, handler, tenant, args, created_at, order_key, waits_for)
+  insert into rota.job (id, part, queue, next_run_at, scheduled_for, handler, tenant, args, created_at, order_key, waits_for, policy)
   values (job, get_byte(uuid_send(job), 15) & 63, target, case when place is null then greatest(due, moment) end,
-    due, short_name, submit.tenant, submit.args, moment, submit.order_key, case when place is not null then 'turn' end);
+    due, short_name, submit.tenant, submit.args, moment, submit.order_key, case when place is not null then 'turn' end, own);
   if place is not null then
     insert into rota.order_place values (job, submit.order_key, place, submit.release_on_dead is true);
     insert into rota.order_note (order_key) values (submit.order_key);

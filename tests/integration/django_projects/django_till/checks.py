@@ -2,6 +2,7 @@
 
 # ruff: noqa: PT027 - pytest does not run these
 import functools
+import json
 from contextlib import suppress
 from datetime import timedelta
 
@@ -13,7 +14,7 @@ from django.utils import timezone
 from django_tasks import default_task_backend, signals
 from django_tasks.exceptions import InvalidTaskError, TaskResultDoesNotExist
 from rota import JobRef, RunFailed, Submission, UsageError, testing
-from rota.contrib.django import submit, task_options
+from rota.contrib.django import submit, submitting, task_options, task_results
 from rota.contrib.django.testing import Sandbox
 
 from django_till import jobs, tasks
@@ -90,8 +91,15 @@ class WithoutSandbox(TestCase):
             result = tasks.echo.enqueue(text)
         assert tasks.echo.get_result(result.id).args == [text]
 
-    def test_a_priority_is_refused(self):
-        self.assertRaises(InvalidTaskError, tasks.echo.using, priority=1)
+    def test_a_priority_reaches_the_job_unless_it_is_negative(self):
+        self.assertRaisesMessage(InvalidTaskError, "none is below 0", tasks.echo.using, priority=-1)
+        later = timezone.now() + timedelta(hours=1)
+        for given, stored in ((2, 2), (100, 9)):
+            result = tasks.echo.using(priority=given, run_after=later).enqueue()
+            assert tasks.echo.get_result(result.id).task.priority == given
+            row = submitting.read(lambda store, job=result.id: task_results.find(store, job))
+            policy = json.loads(row["policy"]) if isinstance(row["policy"], str) else row["policy"]
+            assert policy["priority"] == stored
 
     @override_settings(USE_TZ=False, TIME_ZONE="Asia/Tokyo")
     def test_times_without_a_zone_come_back(self):
