@@ -11,10 +11,11 @@ from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 lazy from difflib import get_close_matches
 
-from rota.sched.base.errors import NotFound, Refused
+from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import name_of_path
 from rota.sched.base.stored_words import AMBIGUOUS
 from rota.sched.model.hosted_tasks import name_of
+lazy from rota.sched.base.json_schema import linked
 
 LATELY = timedelta(minutes=30)
 """An app that has announced nothing for this long has no workers left. Workers announce every ten minutes."""
@@ -95,11 +96,26 @@ def find_handler(name: str, known: dict[str, HandlerRow]) -> HandlerRow:
 
 
 def check_on_late(name: object, known: Mapping[str, HandlerRow]) -> None:
-    """Raises NotFound if a job names an `on_late` that no worker has announced."""
-    if isinstance(name, str) and name not in known:
+    """Raises NotFound if a job names an `on_late` that no worker has announced, and UsageError if that takes no `LateRun`."""
+    if not isinstance(name, str):
+        return
+    if name not in known:
         raise NotFound(
             f"no worker has announced on_late {name!r}: check the name, or start a worker that has this handler"
         )
+    if not known[name].rivals and late_parameter(known[name]) is None:
+        raise UsageError(
+            f"handler {name} cannot be used as on_late: give it one parameter for the run, `late: rota.LateRun`"
+        )
+
+
+def late_parameter(row: HandlerRow) -> str | None:
+    """The parameter by which an announced handler takes a `LateRun`. None if it takes none, or needs more."""
+    for name, schema in linked(row.schema).get("properties", {}).items():
+        fields = schema.get("properties", {}) if isinstance(schema, dict) else {}
+        if {"scheduled_for", "deadline", "overdue"} <= fields.keys() and {*row.schema.get("required", ())} <= {name}:
+            return str(name)
+    return None
 
 
 def own_name(task: str, known: Collection[str]) -> str:

@@ -23,6 +23,8 @@ nav:
           - docs/guides/secrets.md
       - Control when jobs run:
           - docs/guides/limits.md
+          - docs/guides/priorities.md
+          - docs/guides/deadlines.md
           - docs/guides/calendars.md
           - docs/guides/needs.md
           - docs/guides/order.md

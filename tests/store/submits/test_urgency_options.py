@@ -132,7 +132,7 @@ def test_the_jobs_that_a_run_causes_inherit_its_priority_but_not_its_deadline(sh
     given, named = handler("given"), handler("named", priority=1)
 
     def parent(ctx: Context):
-        ctx.gather("all", [heir.call(), own.call(), calm.call(), Call("shop.named", {})])
+        ctx.call_all("all", [heir.call(), own.call(), calm.call(), Call("shop.named", {})])
         ctx.submit(given.call(), priority=0)
         raise KeyError
 
@@ -158,6 +158,8 @@ def test_a_command_has_only_the_own_options_and_the_scheduler_adds_the_announced
     assert received(priority=0, deadline=NINE, on_late="call_me") == (0, "2100-01-01T09:00:00.000000Z", "call_me")
     with pytest.raises(NotFound, match="on_late 'cal_me'"):
         received(on_late="cal_me")
+    with pytest.raises(UsageError, match="pay cannot be used as on_late"):
+        received(on_late="pay")
 
 
 def test_a_column_of_a_file_is_an_option_unless_the_handler_can_take_it():

@@ -105,7 +105,8 @@ def test_a_policy_survives_json(options):
         ({"expires": "soon"}, "expires"),
         ({"retry": {"attempts": 0}}, "attempts"),
         ({"retry": {"times": 3}}, "retry"),
-        ({"deadline": 3}, "deadline"),
+        ({"urgency": 3}, "urgency"),
+        ({"priority": 10}, "priority"),
         ({"retry": Retry(never=ValueError)}, "never"),
     ],
 )
