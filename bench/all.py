@@ -32,6 +32,7 @@ BENCHES = (
     "brokers",
     "history",
     "calendars",
+    "on_time",
     "tenants",
     "redrive",
     "submit_file",

@@ -100,7 +100,7 @@ class Turns(NamedTuple):
     recount: computes `states` again if the store starts other numbers of runs than `take` says.
     paced: the `HeldGroup.limits` of each group in `take` that is subject to a rate or to hours. The store marks these runs,
         so that it checks them again when a worker starts them.
->>>>>>> next
+    starts: the new value for the argument `starts` of `plan`.
     """
 
     take: Mapping[HeldGroup, int]
@@ -334,11 +334,6 @@ def plan(  # noqa: PLR0913 - all that the store has read
     trying = any("opened" in circuit.state for gauge in gauges.values() for circuit in gauge.circuits.values())
     probes = {group for group in made.take if trying and _opened(gauges, group)}
     wait = max(PACE, min(AGAIN, soonest))
-<<<<<<< HEAD
-    rated = any(gauge.limit.has_rate for gauge in gauges.values())
-    paced = [group.limits for group in made.take if rated and rates_of(limits, group.limits)]
-    return Turns(made.take, made.states(limits, turns), wait, soonest, probes, stops, recount, paced, made.starts)
-=======
     timed = any(gauge.limit.has_rate or gauge.limit.has_hours for gauge in gauges.values())
     paced = [it.limits for it in made.take if timed and (rates_of(limits, it.limits) or has_hours(limits, it.limits))]
     return Turns(made.take, made.states(limits, turns), wait, soonest, probes, stops, recount, paced, made.starts)

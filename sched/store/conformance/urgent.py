@@ -5,7 +5,7 @@ from collections import Counter
 from typing import Any
 
 from rota.sched.model.edits import Pause
-from rota.sched.model.limits import Limit, SetLimit
+from rota.sched.model.limits import Limit, PauseLimit, SetLimit
 from rota.sched.model.policy import policy
 from rota.sched.model.urgent import MOST_WAITING
 from rota.sched.store.common.limits.find_turns import WINDOW
@@ -65,7 +65,7 @@ def test_an_urgent_job_passes_no_paused_queue_and_no_job_of_its_order_key(house:
     gate.end(run)
     assert (run.key.job_id, _ids(house.claim(gate.scheduler, closed=["mail"]))) == (first, [second])
     _add(house, 9)
-    house.run(house.store.pause_queue("mail", Pause("me")))
+    gate.change(PauseLimit("queue:mail", None, "me"))
     assert house.claim(gate.scheduler, closed=["mail"]) == []
 
 
@@ -95,8 +95,7 @@ def test_workers_find_the_most_urgent_runs_and_these_make_no_message_seem_lost(h
     assert (_ids(urgent(0)), _ids(urgent(5))) == ([nine, five], [nine])
     house.begin(gate.worker, *urgent(0))
     assert urgent(0) == []
-    house.recover(gate.scheduler)
-    assert (house.recover(gate.scheduler).requeued, gate.claim()) == (0, [])
+    assert house.sweep(after=60).missing == 0
 
 
 def test_under_a_limit_the_most_urgent_runs_get_every_second_start(house: House) -> None:

@@ -72,3 +72,22 @@ async def test_an_earlier_run_that_another_worker_has_begun_has_no_message_to_se
     batch = await worker.batch(2)
     refused = worker.earlier.note(batch, Begins([], dict.fromkeys(batch, Standing("running")))).refused
     assert (len(batch), list(refused)) == (2, [worker.plain[2]])
+
+
+async def test_behind_long_runs_an_urgent_run_gets_the_next_slot_but_not_two_in_a_row(make):
+    worker = make(supply=1000)
+    worker.now += 2000
+    begun = [key for _ in range(4) for key in await worker.begin(1)]
+    assert [key in worker.plain for key in begun] == [False, True, False, True]
+
+
+async def test_behind_urgent_runs_with_limits_a_worker_asks_only_for_more_urgent_ones(make):
+    worker, asked = make(supply=0), []
+    worker.earlier.store = SimpleNamespace(
+        earlier_runs=lambda *args, above: asked.append((args[1], above)) or ("earlier_runs", args)
+    )
+    batch = await worker.batch(2)
+    begun = [a_begun_run(key, limited=True, policy='{"priority": 5}')._replace(queue_lag=5.0) for key in batch]
+    worker.earlier.note(batch, Begins(begun, {}))
+    await worker.batch(2)
+    assert asked == [(None, 5)]
