@@ -125,6 +125,8 @@ def _give_turns(store: LaneStore, me: SchedulerState, closed: Collection[str]) -
     me.any_note = False
     for hint in (yield from store.give_turns(me.parts, closed)):
         me.take_in(hint)
+        if not me.load.awake:  # the job may be urgent, and in a closed queue
+            me.urgent.at = 0.0
 
 
 def _poll(store: LaneStore, me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[Poll]:

@@ -9,6 +9,7 @@ from rota.sched.model.limits import Limit, PauseLimit, SetLimit
 from rota.sched.model.policy import policy
 from rota.sched.model.urgent import MOST_WAITING
 from rota.sched.store.common.limits.find_turns import WINDOW
+from rota.sched.store.common.submit import submit_jobs
 from rota.sched.store.conformance.limits import _Gate
 from rota.sched.timing.schedule import every
 lazy from rota.sched.model.attempts import Dispatch
@@ -18,7 +19,7 @@ lazy from rota.sched.store.conformance.testbed import House
 def _add(house: House, priority: int, number: int = 1, **fields: Any) -> list[str]:
     """Submits jobs whose argument `n` is their priority, unless `fields` says otherwise. Returns their ids."""
     fields = {"args": f'{{"n":{priority}}}', "policy": policy(priority=priority or None), **fields}
-    house.submit(*(jobs := [house.job(**fields) for _ in range(number)]))
+    house.run(submit_jobs(house.store, jobs := [house.job(**fields) for _ in range(number)]))
     return [job.id for job in jobs]
 
 

@@ -16,7 +16,9 @@ from rota.sched.scheduler import pacing
 from rota.sched.store.postgres.connections.session import Session
 from rota.sched.store.postgres.fragments import array
 from rota.sched.store.postgres.jobs import admission, begin_and_end, limits, needs, order
-from rota.sched.store.postgres.jobs.claim import POLL, PROBE, READY, claim_text
+from rota.sched.store.postgres.jobs.claim import POLL, PROBE, READY, URGENT_READY, claim_text
+from rota.sched.store.postgres.jobs import earlier, fire_schedules, urgent
+from rota.sched.model.urgent import UrgentLane
 from rota.sched.store.postgres.reading import lists
 from rota.sched.store.postgres.upkeep import clock_changes, housekeeping
 from rota.sched.store.postgres.upkeep import sweep as sweeping
@@ -305,6 +307,34 @@ def test_the_number_of_held_runs_does_not_slow_down_the_next_start(house):
 
     few, many = costs(1, 1_000), costs(-160_000, -60_000)  # a rollback has left its mark on the first runs
     assert all(b <= 1.3 * a + 10 for a, b in zip(few, many, strict=True)), (few, many)
+
+
+@pytest.mark.parametrize("analyzed", [False, True])
+def test_the_statements_for_urgent_jobs_read_few_rows_of_a_flood(house, analyzed):
+    gates = '["mail", ["queue:mail", ""]]'
+    house.sql("insert into rota.queue (name) values ('mail')")
+    house.sql(JOBS.replace("args,", "args, policy,").replace("1}',", """1}', '{"priority": 5}',"""), "mail", 0, 10_000)
+    house.sql(RUNS, 1_000)
+    house.sql(HOLD, gates, 1, 10_000)
+    house.sql("""update rota.run set policy = '{"priority": 5}'""")
+    house.sql("vacuum analyze rota.job, rota.run" if analyzed else "vacuum rota.job, rota.run")
+    lanes = {"member": house.join(), "limit": 2, "roomy": [], **urgent.lane_arrays({UrgentLane("mail", 5): 2})}
+    asked = {"queue": "mail", "tick": None, "handlers": ["send"], "most": 2, "above": 0}
+    statements = {
+        urgent.DUE_LANES: {},
+        urgent.WAITING: lanes,
+        urgent.HELD_GROUPS: {"priorities": [9, 5], "after": ["", ""], "most": 100},
+        claim_text(limits=True, urgent=True): lanes,
+        URGENT_READY: lanes,
+        fire_schedules.URGENT: lanes,
+        earlier.EARLIER: asked,
+        admission.GROUPS_IN: {"gates": [gates], "most": 2},
+    }
+    for sql, params in statements.items():
+        plan = Plan(house, _alone(sql, params))
+        read = sum(node["Actual Rows"] * node["Actual Loops"] for node in plan.nodes() if "Index Name" in node)
+        assert not plan.scanned_whole() & {"job", "run"}, sql
+        assert read + plan.rows_discarded("job") + plan.rows_discarded("run") < 50, sql
 
 
 @pytest.mark.parametrize("left", [0, 1])
