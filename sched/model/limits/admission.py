@@ -212,7 +212,9 @@ def _window_line(gauge: Gauge | None, window: Window) -> _Line:
 class _Plan:
     """Distributes the free capacity of limits among groups of held runs."""
 
-    def __init__(self, gauges: Mapping[str, Gauge], groups: Iterable[HeldGroup], starts: Starts = {}) -> None:
+    def __init__(
+        self, gauges: Mapping[str, Gauge], groups: Iterable[HeldGroup], starts: Mapping[tuple[str, ...], int] = {}
+    ) -> None:
         self.gauges, self.starts = gauges, Counter(starts)
         self.held, self.take = Counter({group: group.held for group in groups}), Counter[HeldGroup]()
 
@@ -292,7 +294,7 @@ def plan(  # noqa: PLR0913 - all that the store has read
     windows: Sequence[Window] = (),
     weights: Mapping[str, int] = {},
     chance: Chance = CHANCE,
-    starts: Starts = {},
+    starts: Mapping[tuple[str, ...], int] = {},
 ) -> Turns:
     """Decides which held runs may start now, at most `most`.
 

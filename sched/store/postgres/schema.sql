@@ -75,7 +75,7 @@ create index job_waiting on rota.job (waits_for, queue) where waits_for is not n
 create index job_tenant on rota.job (tenant, id) where tenant is not null;
 create index job_paused on rota.job (queue) where paused;
 -- Only urgent jobs and runs, which have a priority, have entries in the indexes with `urgent` in their names.
-create index job_urgent on rota.job (queue, ((policy -> 'priority')::int), (schedule is null), next_run_at)
+create index job_urgent on rota.job (queue, ((policy -> 'priority')::int), num_nulls(schedule), next_run_at)
   where policy -> 'priority' between '1' and '9' and not paused and next_run_at is not null;
 create index job_expect on rota.job (id) where policy ? 'expect';
 create index job_zone_data on rota.job (coalesce(zone_data, '')) where schedule ? 'tz';

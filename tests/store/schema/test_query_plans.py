@@ -12,13 +12,21 @@ import pytest
 from rota.sched.base.ids import PARTITIONS, RunKey, new_job_id
 from rota.sched.model.attempts import End
 from rota.sched.model.limits import SetLimit
+from rota.sched.model.urgent import UrgentLane
 from rota.sched.scheduler import pacing
 from rota.sched.store.postgres.connections.session import Session
 from rota.sched.store.postgres.fragments import array
-from rota.sched.store.postgres.jobs import admission, begin_and_end, limits, needs, order
+from rota.sched.store.postgres.jobs import (
+    admission,
+    begin_and_end,
+    earlier,
+    fire_schedules,
+    limits,
+    needs,
+    order,
+    urgent,
+)
 from rota.sched.store.postgres.jobs.claim import POLL, PROBE, READY, URGENT_READY, claim_text
-from rota.sched.store.postgres.jobs import earlier, fire_schedules, urgent
-from rota.sched.model.urgent import UrgentLane
 from rota.sched.store.postgres.reading import lists
 from rota.sched.store.postgres.upkeep import clock_changes, housekeeping
 from rota.sched.store.postgres.upkeep import sweep as sweeping

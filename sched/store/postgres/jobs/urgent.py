@@ -16,8 +16,9 @@ LANES = "unnest(%(queues)s::text[], %(priorities)s::int[], %(rooms)s::int[]) lan
 _JOBS = f"{is_urgent('j')} and not j.paused and j.next_run_at is not null"
 _DUE = f"{_JOBS} and j.queue = lane.queue and {urgency('j')} = lane.priority and j.next_run_at <= now()"
 _READY = f"{is_urgent('r')} and r.ready_at is not null"
-DUE_JOB = f"{_DUE} and (j.schedule is null) = true"
-DUE_SCHEDULE = f"{_DUE} and (j.schedule is null) = false and (j.waits_for is null or {NO_OWN_RUN})"
+# The planner would rewrite `schedule is null`, and then miss that column of the index job_urgent.
+DUE_JOB = f"{_DUE} and num_nulls(j.schedule) = 1"
+DUE_SCHEDULE = f"{_DUE} and num_nulls(j.schedule) = 0 and (j.waits_for is null or {NO_OWN_RUN})"
 READY_RUN = (
     f"{_READY} and r.queue = lane.queue and {urgency('r')} = lane.priority and r.ready_at <= now() and r.{PENDING}"
 )

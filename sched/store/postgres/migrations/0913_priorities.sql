@@ -1,6 +1,6 @@
 -- The indexes that find urgent jobs and runs. Rows without a priority have no entries in the new ones.
 
-create index if not exists job_urgent on rota.job (queue, ((policy -> 'priority')::int), (schedule is null), next_run_at)
+create index if not exists job_urgent on rota.job (queue, ((policy -> 'priority')::int), num_nulls(schedule), next_run_at)
   where policy -> 'priority' between '1' and '9' and not paused and next_run_at is not null;
 create index if not exists run_urgent on rota.run (queue, ((policy -> 'priority')::int) desc, scheduled_for)
   where policy -> 'priority' between '1' and '9' and ready_at is null and dispatch > 0;
