@@ -56,6 +56,12 @@ class Skip(NamedTuple):
         last, _, rest = said.partition(f" {SERIES} ")[2].partition(" ")
         return cls(policy, said, last or None, rest.partition("(")[2][:-1])
 
+    @property
+    def ticks(self) -> int | None:
+        """The number of ticks. None if there were too many to count."""
+        number = self.said.partition(" ")[0]
+        return 1 if self.last is None else int(number) if number.isdecimal() else None
+
     def said_from(self, first: str) -> str:
         """The sentence as it reads for a later tick of the series that begins at `first`."""
         return self.said.replace(SERIES, f"from {first} to")

@@ -72,10 +72,12 @@ class _Erase:
         for _ in range(ROUNDS):
             yield self.store.limits(PauseLimit(f"tenant:{self.tenant}", None, self.by, _PAUSE))
             yield self.store.limits(EnforceLimits())
+            yield self.erasure.adopt_alerts()
             yield from self._cancel()
             yield from self._wait()
             while jobs := (yield self.erasure.ended_jobs()):
                 yield from self._forget(jobs)
+            yield self.erasure.adopt_alerts()  # those that schedulers have submitted meanwhile
             for rows in self.erasure.labelled():
                 yield from self._delete(rows)
             while (yield transaction()(self.store.unname_messages)(self.tenant, BATCH)):

@@ -20,6 +20,7 @@ from rota.sched.model.needs import UNKNOWN
 from rota.sched.model.on_cancel import OUTCOMES, clean_up_id
 from rota.sched.store.common.children import family
 from rota.sched.store.common.job_calendars import with_calendars
+from rota.sched.store.common.late_runs import late_among
 from rota.sched.store.common.order import place_in_line
 from rota.sched.store.common.steps import shown
 from rota.sched.store.transaction import Steps, transaction
@@ -64,6 +65,8 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
     stored, signals = yield shown(store, view.id, ticks)
     stored, parents = yield family(store, view.id, stored)
     view = replace(view, runs=[*map(_with_progress, view.runs)], steps=stored, signals=signals, parents=parents)
+    if runs := [(view.id, tick) for tick in (*ticks, *([view.job["scheduled_for"]] if view.job else ()))]:
+        view = replace(view, late=(yield late_among(store, runs)))
     if store.tenant is not None:
         view = yield without_others(store, view)
     ids = [clean_up_id(run) for run in view.history if run["outcome"] in OUTCOMES]

@@ -272,7 +272,7 @@ class Sandbox:
         before = len(self.runs)
         self._busy.add(threading.get_ident())
         try:
-            while (dispatch := self._backlog.next()) or self._gathered:
+            while (dispatch := self._backlog.next()) or self._gathered or (dispatch := self._next_alert()):
                 self._run(dispatch) if dispatch else self._execute(self._gathered.pop(next(iter(self._gathered)))[1])
                 if len(self.runs) - before > ENDLESS:
                     raise RotaError(
@@ -281,6 +281,14 @@ class Sandbox:
         finally:
             self._busy.discard(threading.get_ident())
         return self.runs[before:]
+
+    def _next_alert(self) -> Dispatch | None:
+        """Checks the deadlines that have passed. Returns a run that is due then."""
+        if (at := self._duties.next_check()) is None or at > self.now:
+            return None
+        self._worker.beat()  # or else the alert would blame a missing worker
+        self._duties.check_deadlines()
+        return self._backlog.next()
 
     def _committed(self) -> None:
         """Runs the due jobs after each commit in an eager sandbox.
@@ -305,6 +313,8 @@ class Sandbox:
             self._move(due)
         self._move(end)
         self._keep_up()
+        if (at := self._duties.next_check()) and at <= self.now:  # a schedule has become overdue
+            self.run_due()
         return self.runs[before:]
 
     def _move(self, to: datetime) -> None:
@@ -333,10 +343,12 @@ class Sandbox:
         return self.now
 
     def _next_due(self) -> datetime | None:
-        """The time when a job is due, or a limit has room. None if all runs that are left wait for a user."""
+        """The time when a job is due, a limit has room, or a deadline passes. None if all runs that are left wait for a user."""
         run = self._own_client.run
         due, room = run(self._store.next_due()), run(_next_room(self._store))
-        return min(filter(None, (datetime.fromisoformat(due) if due else None, room)), default=None)
+        return min(
+            filter(None, (datetime.fromisoformat(due) if due else None, room, self._duties.next_check())), default=None
+        )
 
     def transaction(self) -> AbstractContextManager[sa.Connection]:
         """A transaction in the database of the sandbox, for the tables of your handlers."""

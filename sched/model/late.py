@@ -1,9 +1,25 @@
-"""The argument of `on_late`. Pure."""
+"""Builds the *alert* of a late run: the job that calls the user's `on_late` handler. Pure.
 
+What holds the late run must not hold its alert. So the alert is urgent, and has no tenant, order key or deadline.
+"""
+
+import json
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from typing import Any, NamedTuple
 
-from rota.sched.model.on_dead import ReportedRun
+from rota.sched.base.tracing import checked
+from rota.sched.model.inheritance import CHECKSUM
+from rota.sched.model.job import NewJob
+from rota.sched.model.names import latest
+from rota.sched.model.on_dead import ReportedRun, policy_of, reaction
+from rota.sched.model.policy import MOST_URGENT, Policy
+from rota.sched.timing.schedule import Once
+lazy from rota.sched.model.names import Announced
+
+ALERTED = "rota.alerted"
+"""The key in `meta` for the `on_late` handlers from whose jobs a job descends. To prevent endless loops, it calls none of them."""
 
 
 @dataclass(frozen=True)
@@ -23,3 +39,58 @@ class LateRun(ReportedRun):
     name: str | None = None
     ticks: int | None = 1
     overdue: bool = False
+
+
+class Found(NamedTuple):
+    """A row of the table `late` that has not been reported. `sched/store/postgres/schema.sql` explains its columns."""
+
+    id: str
+    job_id: str
+    scheduled_for: str
+    deadline_at: str
+    handler: str
+    queue: str
+    tenant: str | None
+    ticks: int | None
+    overdue: bool
+    policy: str | None
+
+    @property
+    def run(self) -> str:
+        return f"{self.job_id}@{self.scheduled_for}"
+
+
+def on_late_of(found: Found, rows: Sequence[Announced]) -> Mapping[str, str] | None:
+    """Returns the `handler`, `queue` and `parameter` of the `on_late` of a run's job, or else of its handler or app.
+
+    If no worker has announced the job's own, and there is no other, its alert waits for a worker, and then dies.
+    """
+    policy = policy_of(found)
+    name, own, unknown = policy.get("on_late"), None, None
+    if isinstance(name, str):
+        unknown = {"handler": name, "queue": found.queue, "parameter": "late"}
+        near = [row for row in rows if found.queue in row.queues]  # another app may have a handler of this name
+        if row := latest(near, [name]).get(name) or latest(rows, [name]).get(name):
+            parameter = next(iter(row.schema.get("required") or row.schema.get("properties") or ()), "late")
+            own = {"handler": row.name, "queue": row.queue, "parameter": parameter}
+    declared = (reaction(found.handler, found.queue, rows, *keys) for keys in (("own_late", ""), ("", "app_late")))
+    alerted = _meta(found).get(ALERTED, ())
+    return next((to for to in (own, *declared, None if own else unknown) if to and to["handler"] not in alerted), None)
+
+
+def alert_for(found: Found, to: Mapping[str, str], args: str, name: str | None, reason: str) -> NewJob:
+    """Returns the job for the handler `to`. It inherits the run's `meta` and trace. `args` is JSON text."""
+    same = {each: getattr(found, each) for each in ("job_id", "scheduled_for", "handler", "queue", "tenant", "ticks")}
+    more = {"reason": reason, "deadline": found.deadline_at, "name": name, "overdue": bool(found.overdue)}
+    rest, meta = json.dumps(same | more, ensure_ascii=False)[1:], _meta(found)
+    meta[ALERTED] = [*meta.get(ALERTED, ()), to["handler"]]
+    policy = Policy(priority=MOST_URGENT, meta=meta, trace=checked(policy_of(found).get("trace")))
+    whole = f'{{{json.dumps(to["parameter"])}:{{"args":{args},{rest}}}'
+    return NewJob(found.id, to["queue"], to["handler"], whole, Once(), "", policy=policy)
+
+
+def _meta(found: Found) -> dict[str, Any]:
+    """A copy of the `meta` that the alert inherits."""
+    meta = policy_of(found).get("meta")
+    pairs = meta.items() if isinstance(meta, dict) else ()
+    return {key: value for key, value in pairs if key != CHECKSUM and (key != ALERTED or isinstance(value, list))}

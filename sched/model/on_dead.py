@@ -18,6 +18,7 @@ from rota.sched.model.attempts import LOG
 from rota.sched.model.job import NewJob
 from rota.sched.model.policy import Policy
 from rota.sched.timing.schedule import Once
+lazy from rota.sched.model.late import Found
 lazy from rota.sched.model.names import Announced
 lazy from rota.sched.model.run import Run
 
@@ -127,7 +128,7 @@ def report(run: Run, to: Mapping[str, str], fields: Mapping[str, Any], own: Poli
     return NewJob(new_job_id(), to["queue"], to["handler"], args, Once(), "", run.tenant, policy=own)
 
 
-def policy_of(run: Run) -> dict[str, Any]:
+def policy_of(run: Run | Found) -> dict[str, Any]:
     """A run's stored policy. Empty if someone has damaged it, because such a run can still be cancelled."""
     with suppress(ValueError, RecursionError):
         if isinstance(policy := json.loads(run.policy or "{}"), dict):

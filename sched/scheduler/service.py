@@ -31,6 +31,7 @@ from rota.sched.member.same_server import SameServer
 from rota.sched.member.stats import Stats
 from rota.sched.model.metrics import run_seconds
 from rota.sched.scheduler import left_signals
+from rota.sched.scheduler.alerts import check_deadlines
 from rota.sched.scheduler.claims import scheduling_of, watermarks
 from rota.sched.scheduler.dead_letters import Collector
 from rota.sched.scheduler.dispatch import Bundler, Dispatcher
@@ -51,6 +52,8 @@ QUIET_SECONDS = 10.0
 """The interval for empty queues. It is shorter if necessary, so that there are four queries within `reconcile_after`."""
 EVENT_SECONDS = 1.0
 """The pause between two polls for events or notices to publish."""
+DEADLINE_SECONDS = 1.0
+"""The pause between two checks for late runs."""
 HOUSE_SECONDS = 60.0
 """The pause between two rounds of housekeeping."""
 STUCK_SECONDS = 90.0
@@ -181,6 +184,7 @@ class Scheduler:
                 every(settings.beat, self._sweep),
                 self._publish("events", publish_events, member, dispatcher),
                 self._publish("notices", publish_notices, member, dispatcher),
+                self._check_deadlines(dispatcher),
                 every(HOUSE_SECONDS, self._keep_house),
                 self._server.watch(settings.beat),
                 broker_care.keep_declared(self._consumer, settings, lambda _: self._consumer.declare()),
@@ -279,6 +283,11 @@ class Scheduler:
         while True:
             await tolerant(log, what, publish(self._store, self._command_link, self._publisher, member))
             await dispatcher.pause(EVENT_SECONDS)
+
+    async def _check_deadlines(self, dispatcher: Dispatcher) -> None:
+        while True:
+            await dispatcher.pause(DEADLINE_SECONDS)
+            await tolerant(log, "deadlines", check_deadlines(self._store, self._command_link))
 
     async def _keep_house(self) -> None:
         """Runs one round of housekeeping, on its own link to the store, so that its lock waits do not delay claims."""

@@ -2,11 +2,14 @@
 
 from collections.abc import Coroutine, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any
 
 from rota.sched.member.settings import Settings
 from rota.sched.scheduler import left_signals
+from rota.sched.scheduler.alerts import check_deadlines
 from rota.sched.scheduler.claims import scheduling_of, watermarks
+from rota.sched.store.common.late_runs import next_check
 from rota.sched.store.common.needs.waiters import settle_all
 from rota.sched.store.values import NewMember
 lazy from rota.sched.client.client import Client
@@ -87,6 +90,15 @@ class SimulatedScheduler:
         """Recovers the runs of workers that are gone, and ends those that have expired."""
         self.beat()
         self._run(self._store.sweep(DEFAULTS.lease, (), 0.0))
+
+    def next_check(self) -> datetime | None:
+        """When a deadline has to be checked next."""
+        return datetime.fromisoformat(at) if (at := self._run(next_check(self._store))) else None
+
+    def check_deadlines(self) -> None:
+        """Submits the alerts for late runs and overdue schedules."""
+        self.beat()
+        _finish(check_deadlines(self._store, self._link))
 
     def keep_house(self, keep: float | None = None) -> None:
         """Finds overdue schedules, and drops expired keys and the history that is older than `keep` seconds."""

@@ -17,7 +17,7 @@ DEFERRED = (
         f"store.common.{name}"
         for name in ("changes", "children", "on_conflict", "order", "overdue", "redrive", "start_signals")
     ),
-    *(f"store.common.{name}" for name in ("calendars", "sweep_calendars", "tenant_store", "upsert")),
+    *(f"store.common.{name}" for name in ("calendars", "sweep_calendars", "tenant_store", "upsert", "watches")),
     *(f"store.common.limits.{name}" for name in ("declarations", "find_turns", "pauses")),
     "timing.hours",
 )

@@ -478,6 +478,17 @@ class Statements(Protocol):
     def add_overdue_events(self, reasons: Mapping[str, str]) -> Steps[None]:
         """Adds an event for each schedule that has become overdue, with the reason, by job id."""
 
+    # For deadlines (`common/late_runs.py`). The store also adds the watch of each new job that has one (`common/watches.py`).
+
+    ends_apart: bool
+    """Whether dead and ended runs are in the tables `dead` and `history`, and not in `run`."""
+
+    def skipping_locked(self, *, shared: bool = False) -> str:
+        """The end of a select that locks its rows, and skips the locked ones. If `shared`, it need only skip rows that are being deleted."""
+
+    def numbers(self, count: int) -> Steps[list[int]]:
+        """The numbers for new events."""
+
     # For redrives and discards (`common/redrive.py`).
 
     def count_dead(self, which: DeadFilter) -> Steps[tuple[datetime, int]]:

@@ -135,6 +135,8 @@ class StatusView:
     parked: messages in `rota.parked`, as last seen by a scheduler.
     estimated: the names of totals that are too large to count. A queue's `dead` is then a lower bound.
     overdue: schedules without a successful run for longer than their `expect` (`rota.sched.store.common.overdue`).
+    late: up to 100 late runs: first those that have not ended or are dead, then those that were reported in the last hour. Each has
+    `job_id`, `scheduled_for`, `deadline`, `reported_at`, `handler`, `queue`, `tenant`, `ticks`, `reason`, and whether it has `ended`.
     last_death: the newest dead run. It died `age_s` seconds ago.
     limits: all limits, with the number of their active and held runs.
     hour: the last hour, minute by minute (`rota.sched.model.metrics.last_hour`).
@@ -173,6 +175,7 @@ class StatusView:
     blocked_keys: Row = field(default_factory=lambda: {"count": 0, "longest": []})
     stuck_keys: list[Row] = field(default_factory=list)
     jobs_waiting: int = 0
+    late: list[Row] = field(default_factory=list)
 
     def problem(self, code: str) -> tuple[str, str]:
         """The meaning of a code in `degraded`, with its cause if a member has named one, and the remedy."""

@@ -22,6 +22,8 @@ _OF_JOBS = (
         "signal",
         "stream",
         "expected",
+        "watch",
+        "late",
         "event",
         "recipient",
         "job_end",

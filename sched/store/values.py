@@ -103,7 +103,7 @@ class Swept:
         )
 
 
-ALWAYS_ON = ("run.dead", "job.overdue")
+ALWAYS_ON = ("run.dead", "job.overdue", "run.late")
 """Events that are rare enough to be always on. A store with events adds them in the transaction of the change."""
 MOST_EVENTS = 1_000_000
 """The most unpublished events that a store keeps, about 200 MB. Housekeeping deletes the oldest ones above this number."""

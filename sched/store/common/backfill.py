@@ -25,6 +25,7 @@ from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.job_calendars import with_calendars
 from rota.sched.store.common.needs.graph import has_finished_work
+from rota.sched.store.common.watches import watch_runs
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, Row
 lazy from rota.sched.store.protocol import Store
@@ -68,6 +69,7 @@ def next_batch(store: Store, how: Backfill) -> Steps[tuple[Backfilled, Backfill 
     fills = rules.fills(schedule, [gap for gap in batch.gaps if how.unknown or gap.reason != UNKNOWN], how, now)
     if fills and not how.dry:
         yield from store.add_fills(job_id, schedule, fills)
+        yield from watch_runs(store, job_id, job["policy"], [fill.tick for fill in fills], now)
     batch.runs = [RunKey(job_id, fill.tick) for fill in fills]
     if len(found) == len(ticks):
         return batch, None

@@ -7,6 +7,7 @@ The schema decides what an erase covers. The runs of a tenant have the ids of it
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
+from itertools import batched
 from typing import Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339
@@ -110,6 +111,16 @@ class Erasure:
             if rows := (yield from self._of_tenant(sql)):
                 return sorted({str(job) for (job,) in rows})
         return []
+
+    @transaction(pinned=True)
+    def adopt_alerts(self) -> Steps[None]:
+        """Gives the tenant the `on_late` jobs of its runs, which have their arguments. They had no tenant, to escape its limits."""
+        rows = yield from self._of_tenant(f"select id from {self._tables['late'].name} where {_OF_TENANT}")
+        for ids in batched((str(each) for (each,) in rows), BATCH, strict=False):
+            for table in dict.fromkeys((self._job, self._run, *(each.name for each in self._ended))):
+                key = "id" if table == self._job else "job_id"
+                sql = f"update {table} set tenant = :tenant where {key} in :ids and tenant is null"
+                yield self._store.query(sql, tenant=self._tenant, ids=ids)
 
     # Cancels. Unlike a user's cancel, these spare a job's members and children, which may belong to another tenant.
 

@@ -1,6 +1,7 @@
 """Finds overdue schedules, once a minute. Every store uses this, and provides the statements.
 
-A schedule is overdue if it has had no successful run for longer than its policy's `expect`.
+A schedule is overdue if it has had no successful run for longer than its policy's `expect`. It is then reported as a late run is
+(`late_runs.py`).
 """
 
 from typing import Any, NamedTuple
@@ -10,6 +11,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import short
 from rota.sched.model.expect import Expected, expected, overdue_text
 from rota.sched.model.policy import positive
+from rota.sched.store.common.late_runs import add_overdue
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Steps
 
@@ -51,6 +53,7 @@ def find_overdue(store: Store) -> Steps[list[str]]:
         was, name = row.known and row.known.overdue_at, row.name or short(row.job_id)
         if new and new.overdue_at and not was:
             late[row.job_id] = overdue_text(new._asdict())
+            yield from add_overdue(store, row.job_id, row.next_tick, new.overdue_at)
             lines.append(f"schedule {name} is overdue: {late[row.job_id]}")
         elif new and was and not new.overdue_at:
             lines.append(f"schedule {name} is no longer overdue")

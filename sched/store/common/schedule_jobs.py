@@ -10,9 +10,11 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import new_job_id
 from rota.sched.model.declared_schedules import Memory, memories
 from rota.sched.model.edits import Cancel, Update
+from rota.sched.model.policy import Policy
 from rota.sched.store.common.calendars import stored_bound
 from rota.sched.store.common.changes import end_future
 from rota.sched.store.common.changes.locked_job import CHANGES, LockedJob
+from rota.sched.store.common.watches import watch_again
 from rota.sched.store.views import Filter
 from rota.sched.timing.edit import Switch
 from rota.sched.timing.schedule import Schedule
@@ -65,6 +67,7 @@ def continue_at(store: Store, job: NewJob, job_id: str, runs: int, before: Locke
     kept = ("queue", "schedule", "policy", "version", "scheduled_for", "next_run_at", "zone_data", "runs", "runs_left")
     columns: dict[str, Any] = {name: getattr(row, name) for name in kept}
     yield from store.redefine(job_id, {**columns, "args": job.args, "request": job.request})
+    yield from watch_again(store, job_id, job.policy, Policy.from_json(row.policy), row.scheduled_for, row.now)
     yield from store.wake(job_id, at_once=True)
     return row
 

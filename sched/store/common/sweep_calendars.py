@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import UsageError
 from rota.sched.store.common.calendars import read_calendars
+from rota.sched.store.common.watches import check_soon
 from rota.sched.store.transaction import Steps, Transaction, Work, run_awaited, transaction
 from rota.sched.timing.calendars import Calendar, is_code, of_code
 from rota.sched.timing.plan import due_time
@@ -125,4 +126,6 @@ def _write(store: Store, calendar: Calendar, moves: Sequence[tuple[Cursor, Curso
     """Writes nothing if the calendar has changed again, because that change has its own sweep."""
     if (yield from _current(store, calendar.name)) != calendar:
         return set()
-    return (yield from store.move_cursors(moves))
+    written = yield from store.move_cursors(moves)
+    yield from check_soon(store, {new.id: new.tick for old, new in moves if new.id in written and new.tick < old.tick})
+    return written

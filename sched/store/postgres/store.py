@@ -494,6 +494,13 @@ class PostgresStore(Base):
     write_expected = static(lambda: overdue.write_expected)
     add_overdue_events = static(lambda: overdue.add_overdue_events)
 
+    ends_apart = True
+    numbers = static(lambda: events.numbers)
+
+    @staticmethod
+    def skipping_locked(*, shared: bool = False) -> str:
+        return f" for {'key share' if shared else 'update'} skip locked"
+
     hold_calendars = static(lambda: calendars.hold_calendars)
     write_calendar = static(lambda: calendars.write_calendar)
     used_calendars = static(lambda: calendars.used_calendars)

@@ -7,6 +7,7 @@ from typing import Any
 import sqlalchemy as sa
 from rota.sched.base.durations import count_text, shifted
 from rota.sched.model.job import HISTORY_SECONDS, KEY_RECHECK_SECONDS
+from rota.sched.store.common.late_runs import forget_late
 from rota.sched.store.common.limits.pauses import forget_pause_of_all
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
 from rota.sched.store.common.sweep_calendars import sweep_all
@@ -53,7 +54,12 @@ async def keep_house(store: Base, link: AsyncLink, keep: float | None, drop: Dro
     while gone_now := await link.run(_forget(store, before)):
         ended += gone_now
     await forget_edges(store, link)
-    for forget in (mailboxes.forget(store), steps.forget(store, keep), streams.forget(store, keep)):
+    for forget in (
+        mailboxes.forget(store),
+        steps.forget(store, keep),
+        streams.forget(store, keep),
+        forget_late(store, keep),
+    ):
         while await link.run(forget):
             pass
     return [*lines, f"deleted {count_text(ended, 'ended run')}"] if ended else lines

@@ -6,7 +6,7 @@ import sqlalchemy as sa
 from rota.sched.model.on_cancel import clean_up_for
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, in_portions
-from rota.sched.store.sql.submit import job_row
+from rota.sched.store.sql.submit import insert_jobs, job_row
 from rota.sched.store.transaction import Query, Steps
 lazy from rota.sched.model.run import Run
 lazy from rota.sched.store.sql.base import Base
@@ -23,4 +23,4 @@ def add_clean_ups(store: Base, ended: Sequence[Run]) -> Steps[None]:
     stepped = {*map(tuple, (yield from in_portions(_WITH_STEPS, {run.job_id for run in ended if not run.begun_at})))}
     jobs = ((clean_up_for(run, rows, has_steps=run.key in stepped), str(run.ended_at)) for run in ended)
     if new := [job_row(job, now) for job, now in jobs if job]:
-        yield Query(sa.insert(t.job), new)
+        yield from insert_jobs(store, new)

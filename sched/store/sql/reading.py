@@ -19,6 +19,7 @@ from rota.sched.model.policy import from_columns
 from rota.sched.model.states import OUTCOMES, STATES, is_idle, is_pending, states_that
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check, read_only_check
 from rota.sched.store.common.find_job import find_job
+from rota.sched.store.common.late_runs import late_now
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.limits.find_turns import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines
@@ -353,6 +354,7 @@ def status(store: Base) -> Steps[StatusView]:
             {"job_id": row.id, "name": row.name, **each._asdict(), "paused": row.paused or row.queue not in going}
             for row, each in (yield from _overdue())[:LISTED]
         ],
+        late=(yield from late_now(store, now)),
         oldest_running=seconds_between(begun, now) if begun else None,
         deaths=last,
         days=days,

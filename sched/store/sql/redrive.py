@@ -26,7 +26,7 @@ from rota.sched.store.sql.by_primary_key import KEYS, in_portions
 from rota.sched.store.sql.handlers import served
 from rota.sched.store.sql.large_args import args_of, brief, check_packet
 from rota.sched.store.sql.steps import awaiting, may_await, steps_of
-from rota.sched.store.sql.submit import job_row
+from rota.sched.store.sql.submit import insert_jobs, job_row
 from rota.sched.store.transaction import Query, Steps, transaction
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.store.sql.base import Base
@@ -42,7 +42,7 @@ def react(store: Base, dead: Sequence[Run]) -> Steps[None]:
         before = sa.select(t.run.c.state).where(t.run.c.job_id == job_id, t.run.c.scheduled_for == tick)
         recovered = bool(named) and not (yield Query(before.where(t.run.c.state != "succeeded")))
         if jobs := jobs_for(run, rows, recovered=recovered):
-            yield Query(sa.insert(t.job), [job_row(job, str(run.ended_at)) for job in jobs])
+            yield from insert_jobs(store, [job_row(job, str(run.ended_at)) for job in jobs])
 
 
 @transaction()

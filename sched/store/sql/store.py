@@ -504,6 +504,11 @@ class SqlStore(Base):
     write_expected = static(lambda: overdue.write_expected)
     add_overdue_events = method(lambda: overdue.add_overdue_events)
 
+    ends_apart = False
+
+    def skipping_locked(self, *, shared: bool = False) -> str:  # noqa: ARG002 - this store replaces a row to change it
+        return "" if self.dialect == "sqlite" else " for update skip locked"
+
     hold_calendars = static(lambda: calendars.hold_calendars)
     write_calendar = method(lambda: calendars.write_calendar)
     used_calendars = static(lambda: calendars.used_calendars)

@@ -28,6 +28,8 @@ from rota.sched.store.sql.large_args import check_packet
 from rota.sched.store.sql.on_conflict import guard_of, key_of
 from rota.sched.store.transaction import Query, Steps, apart, transaction
 from rota.sched.timing.schedule import Once, Schedule
+lazy from rota.sched.model.deadlines import new_watch
+lazy from rota.sched.store.common.watches import add_watches
 lazy from rota.sched.store.sql.base import Base
 
 
@@ -131,7 +133,7 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bo
     if not (borrowed and (yield from add_queues_apart(store, queues))):
         yield from add_queues(store, queues)
     if new:
-        yield Query(sa.insert(t.job), new)
+        yield from insert_jobs(store, new)
     yield from _remember(jobs, {row["id"] for row in new}, guards, now)
     return [answers[n] for n in range(len(jobs))]
 
@@ -241,6 +243,14 @@ def _stored(jobs: Sequence[NewJob], *, repeated: bool) -> Steps[set[str]]:
     stored = yield Query(sa.select(t.job.c.id).where(t.job.c.id.in_(ids)))
     claimed = (yield Query(sa.select(t.run.c.job_id).where(t.run.c.job_id.in_(ids)))) if repeated else []
     return {job_id for (job_id,) in [*stored, *claimed]}
+
+
+def insert_jobs(store: Base, rows: list[dict[str, Any]]) -> Steps[None]:
+    """Stores results of `job_row`, and the watches of those that have a deadline."""
+    yield Query(sa.insert(t.job), rows)
+    if timed := [row for row in rows if '"deadline"' in (row["policy"] or "")]:
+        watches = (new_watch(row["id"], row["policy"], row["scheduled_for"], row["created_at"]) for row in timed)
+        yield from add_watches(store, watches)
 
 
 def job_row(job: NewJob, now: str) -> dict[str, Any]:

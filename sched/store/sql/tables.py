@@ -68,7 +68,9 @@ _TYPES = {
     **dict.fromkeys(("expect", "began", "matters", "cost"), sa.Double()),
     **dict.fromkeys(("scope", "lease", "exchange"), sa.String(36)),
     **dict.fromkeys(("members_paused", "leaf", "release_on_dead", "died", "follows", "founder"), sa.Boolean()),
-    "timed_out": sa.Boolean(),
+    **dict.fromkeys(("timed_out", "overdue"), sa.Boolean()),
+    "ticks": sa.Integer(),
+    "extra": sa.String(27),
     **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since", "after_tick", "paused_until"), sa.String(27)),
 }
 
@@ -233,6 +235,16 @@ calendar = _table("calendar", "name", "definition")
 """The calendars that schedules can name, besides the codes of the package `holidays`."""
 expected = _table("expected", "job_id", "expect since", "overdue_at")
 """The schedules that have to succeed within some time (`expect`), and since when each is overdue, if it is."""
+watch = _table("watch", "job_id extra", "policy due_at since low_at", "judged_at", sa.Index("rota_watch_due", "due_at"))
+late = _table(
+    "late",
+    "id",
+    "job_id scheduled_for deadline_at handler queue overdue",
+    "tenant ticks policy reported_at reason",
+    sa.Index("rota_late_job", "job_id", "scheduled_for"),
+    sa.Index("rota_late_reported", "reported_at"),
+)
+"""`sched/store/postgres/schema.sql` explains `watch` and `late`."""
 need = _table(
     "need",
     "waiter place member",

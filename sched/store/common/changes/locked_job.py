@@ -46,6 +46,7 @@ from rota.sched.model.request import args_text
 from rota.sched.store.common.calendars import held, stored_bound
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
+from rota.sched.store.common.watches import watch_again, watch_runs
 from rota.sched.timing.edit import Amended, Place, Switch, amend
 from rota.sched.timing.plan import Advance
 from rota.sched.timing.recompute import corrected, zone_mark
@@ -203,7 +204,7 @@ class LockedJob:
             return Triggered(RunKey(self.id, done["run"]), self.place.paused)
         self._refuse_if_waiting()
         self._check_overlap(self.old.when)
-        run = yield from self._run_now()
+        run = yield from self._run_now(self.old.policy)
         yield from self._record(change, "triggered", version=self.row.version, run=run)
         yield from write_receipt(self.store, self._receipt(change), self.row.version, run)
         yield from self.store.wake(self.id, at_once=True)
@@ -214,8 +215,9 @@ class LockedJob:
             remedy = f"`rota explain {self.id}` lists them. Pause this job, or cancel it and submit it again"
             raise Refused(f"job {self.id} waits for other jobs, so its time cannot change: {remedy}")
 
-    def _run_now(self) -> Steps[str]:
+    def _run_now(self, policy: Policy) -> Steps[str]:
         yield from self.store.add_run(self.id, self.row.now)
+        yield from watch_runs(self.store, self.id, policy.to_json(), [rfc3339(self.row.now)], self.row.now)
         return rfc3339(self.row.now)
 
     def _check_overlap(self, when: When | None) -> None:
@@ -288,12 +290,13 @@ class LockedJob:
             yield from self._settle(plan, new.when)
         columns = self._columns(new, version, plan)
         yield from self.store.redefine(self.id, columns)
+        yield from watch_again(self.store, self.id, old.policy, new.policy, columns["scheduled_for"], self.row.now)
         if new.when != old.when:
             timing = {name: columns[name] for name in ("schedule", "scheduled_for", "runs", "runs_left")}
             yield from note_declared(self.store, self.id, self.row._replace(**timing))
         if revising:
             yield from revise_ticks(self.store, self.id, plan.settled.fire)
-        run = (yield from self._run_now()) if change.run_now else None
+        run = (yield from self._run_now(new.policy)) if change.run_now else None
         before, after = edits.differences(old, new)
         more: dict[str, Any] = {"from": before, "to": after} | ({"run": run} if run else {})
         more |= {"switch": plan.switch.to_json()} if plan.switch else {}

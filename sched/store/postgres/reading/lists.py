@@ -17,6 +17,7 @@ from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.states import STATES
 from rota.sched.model.waits import WAITING
 from rota.sched.store.common.find_job import find_job
+from rota.sched.store.common.late_runs import late_now
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.limits.find_turns import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines
@@ -351,6 +352,7 @@ def status(store: Base) -> Steps[StatusView]:
         queues=queues,
         due_s={queue: seconds for queue, seconds in oldest.items() if queue in going},
         overdue=[row for (row,) in (yield Query(STATUS))],
+        late=(yield from late_now(store, now)),
         oldest_running=max((each.oldest_s or 0.0 for each in running.values()), default=None),
         estimated=[
             *estimated,

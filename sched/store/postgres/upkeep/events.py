@@ -1,9 +1,9 @@
 """Events: triggers store them in `rota.event`, in the transaction of the change that they report, and a scheduler publishes them.
 
 The trigger of an event is named after its type, and exists only while an operator has switched that type on. So an
-event that is off costs nothing, and the statements that change jobs and runs need not know about events. Two rare
-events are always on: `run.dead` has its trigger from a migration, and overdue.py inserts `job.overdue` without a
-trigger.
+event that is off costs nothing, and the statements that change jobs and runs need not know about events. Three rare
+events are always on: `run.dead` has its trigger from a migration, and the schedulers' checks insert `job.overdue` and `run.late`
+without a trigger.
 """
 
 from collections.abc import Mapping, Sequence
@@ -98,6 +98,12 @@ def next_events(member: int, published: Sequence[int] = ()) -> Steps[list[Event]
     if published:
         yield Query(PUBLISHED, [array(published)])
     return [Event(*row) for row in (yield Query(NEXT, {"member": member}))]
+
+
+def numbers(count: int) -> Steps[list[int]]:
+    return [
+        number for (number,) in (yield Query("select nextval('rota.number') from generate_series(1, %s::int)", [count]))
+    ]
 
 
 def event_view() -> Steps[EventView]:

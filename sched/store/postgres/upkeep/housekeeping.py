@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.job import HISTORY_SECONDS
 from rota.sched.model.run import STEP_SECONDS
+from rota.sched.store.common.late_runs import forget_late
 from rota.sched.store.common.limits.pauses import forget_pause_of_all
 from rota.sched.store.common.overdue import find_overdue
 from rota.sched.store.common.sweep_calendars import sweep_all
@@ -134,7 +135,7 @@ async def keep_house(store: Base, link: AsyncLink, keep: float | None, drop: Dro
         used = keep or last_keep or HISTORY_SECONDS
         lines += await drop_history(store, link, used, unset=keep is None)
         lines += await link.run(drop_excess())
-        for forget in (mailboxes.forget(), steps.forget(used), streams.forget(used)):
+        for forget in (mailboxes.forget(), steps.forget(used), streams.forget(used), forget_late(store, used)):
             while await link.run(forget):
                 pass
     return lines
