@@ -18,6 +18,7 @@ from rota.sched.client.explain.findings import is_sleep, run_id
 from rota.sched.client.explain.reasons import needs_text
 from rota.sched.model.edits import change_text
 from rota.sched.model.hosted_tasks import handler_text, shown_args, task_of
+from rota.sched.model.late import late_text
 from rota.sched.model.limits.held import due_since, is_paused, waits_for_resume
 from rota.sched.model.order import COUNTED
 from rota.sched.model.paused import is_stopped
@@ -132,7 +133,15 @@ def holder(run: Row) -> str:
 
 
 def listed_reason(run: Row) -> str:
-    return holder(run) or reason(run)
+    return _with_deadline(run, holder(run) or reason(run))
+
+
+def past_reason(run: Row) -> str:
+    return _with_deadline(run, reason(run))
+
+
+def _with_deadline(run: Row, why: str) -> str:
+    return "; ".join(filter(None, (run.get("late") and late_text(run["late"]), why)))
 
 
 def described(client: Client, rows: Sequence[Any]) -> list[Row]:
@@ -140,7 +149,7 @@ def described(client: Client, rows: Sequence[Any]) -> list[Row]:
     found: list[Row] = []
     for n in range(0, len(rows), 1000):
         part = rows[n : n + 1000]
-        needed = any(row.get("state") == "held" or "died_at" in row or is_stopped(row) for row in part)
+        needed = any("job_id" in row or is_stopped(row) for row in part)
         found += client.run(client.store.described(part)) if needed else part
     return found
 
@@ -182,7 +191,7 @@ COLUMNS: dict[str, Columns] = {
         "STATE": listed_state,
     },
     "run": {**_RUN, "STATE": "state", "ATTEMPT": "attempt", "BEGUN AT": "begun_at", "REASON": listed_reason},
-    "history": {**_RUN, "OUTCOME": "outcome", "ATTEMPT": "attempt", "ENDED AT": "ended_at", "REASON": reason},
+    "history": {**_RUN, "OUTCOME": "outcome", "ATTEMPT": "attempt", "ENDED AT": "ended_at", "REASON": past_reason},
     "dead": {**_RUN, "ATTEMPTS": "attempt", "REDRIVEN": redriven, "DIED AT (UTC)": "died_at", "REASON": reason},
     "timeline": {**_RUN, "SCHEDULE": "schedule_name", "STATE": "state", "ENDED AT": "ended_at", "REASON": "reason"},
     "ended_schedule": {
@@ -243,6 +252,8 @@ def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterab
     for each in reasons:
         line = f"  {each.title}. {each.text}" + (f" -> {each.remedy}" if each.remedy else "")
         yield Text(line, "red") if each.code == "overdue" else line
+    for late in view.late:
+        yield Text(f"  Late. Run {run_id(late)} {late_text(late)}.", "red")
     runs = [*view.runs, *view.dead, *view.history]
     whole = view.job is None and len(runs) == 1
     failed = next((run for run in runs if any(error.get("traceback") for error in run["errors"] or [])), None)

@@ -13,8 +13,10 @@ from rota.sched.base.ids import PARTITIONS, short
 from rota.sched.client.explain.reasons import why_paused
 from rota.sched.model import order
 from rota.sched.model.expect import overdue_text
+from rota.sched.model.late import late_text
 from rota.sched.model.limits import ALL_QUEUES, key_text
 from rota.sched.model.order import behind_text, stuck_text
+from rota.sched.store.common import late_runs
 from rota.sched.store.common.overdue import LISTED
 lazy from rota.sched.store.status import StatusView
 
@@ -88,6 +90,8 @@ def picture(view: StatusView, rates: Rates | None = None, width: int = WIDTH, he
 
 def _head(view: StatusView) -> Text:
     state = Text("schedules are overdue", "bold red") if view.overdue else Text("healthy", "green")
+    if view.any_late:
+        state = Text("runs are late", "bold red")
     if state.plain == "healthy" and view.standstill:
         state = Text(view.standstill, "bold yellow")
     if view.degraded:
@@ -129,7 +133,13 @@ def _line(title: str, figures: Mapping[str, object]) -> Text:
 
 
 def _troubles(view: StatusView, width: int) -> Iterable[Text]:
-    """Yields the first overdue schedules and stuck order keys, the last death, and the oldest day of history that should have been deleted."""
+    """Yields the first late runs, overdue schedules and stuck order keys, the last death, and the oldest day of history that should have been deleted."""
+    for each in view.late[:SHOWN]:
+        text = f"late    {short(each['job_id'])}   {each['handler']} on {each['queue']} {late_text(each)}"
+        yield Text(cut(text, width), "yellow" if each["ended"] else "red")
+    if (more := len(view.late) - SHOWN) > 0:
+        plus = "+" * (len(view.late) == late_runs.LISTED)
+        yield Text(f"        and {more}{plus} more late runs: see `rota status --json`", "yellow")
     for each in view.overdue[:SHOWN]:
         paused = " (paused)" if each["paused"] else ""
         yield Text(cut(f"overdue {each['name'] or short(each['job_id'])}{paused}: {overdue_text(each)}", width), "red")

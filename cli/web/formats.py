@@ -18,6 +18,7 @@ from rota.sched.base.sizes import LARGE
 from rota.sched.model.edits import change_text
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.hosted_tasks import handler_text, shown_args, task_of
+from rota.sched.model.late import late_text
 from rota.sched.model.limits import key_text
 from rota.sched.model.limits.held import is_untouched
 from rota.sched.model.order import behind_text, stuck_text
@@ -207,6 +208,7 @@ _ALL: dict[str, Callable[..., Any]] = {
     "limit_key": key_text,
     "local": local,
     "moment": moment,
+    "late": late_text,
     "overdue": overdue_text,
     "log_line": rows.log_line,
     "percent": lambda part: f"{part:.0%}",

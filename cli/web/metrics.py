@@ -3,6 +3,7 @@
 Schedulers and workers serve their own (`rota.sched.member.monitor`).
 """
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
@@ -41,6 +42,10 @@ class Collector:
         yield _gauges("rota_degraded", "Problems (see rota status)", "problem", dict.fromkeys(view.degraded, 1))
         yield _gauges("rota_members", "Live schedulers and workers", "kind", members)
         yield _gauges("rota_schedule_overdue_seconds", "Time since a schedule became overdue", "schedule", late)
+        late_runs = Counter(each["handler"] for each in view.late if not each["ended"])
+        yield _gauges("rota_late_runs", "Late runs that have not ended, or are dead", "handler", late_runs)
+        recent = Counter(each["handler"] for each in view.late if each["ended"])
+        yield _gauges("rota_late_runs_ended", "Late runs of the last hour that have ended", "handler", recent)
         for name, text in (
             ("backlog", "Jobs that are due and wait for a worker"),
             ("ready", "Messages in the broker. One can have many jobs"),

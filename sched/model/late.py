@@ -41,6 +41,13 @@ class LateRun(ReportedRun):
     overdue: bool = False
 
 
+def late_text(row: Mapping[str, Any]) -> str:
+    """Says which deadline a run has missed. `row` is from the field `late` of the status or of a job's view."""
+    ticks = "many" if row["ticks"] is None else row["ticks"]
+    others = f", as the first of {ticks} ticks" if ticks not in {0, 1} else ""
+    return f"missed its deadline of {row['deadline'][:19].replace('T', ' ')} UTC{others}"
+
+
 class Found(NamedTuple):
     """A row of the table `late` that has not been reported. `sched/store/postgres/schema.sql` explains its columns."""
 

@@ -287,7 +287,10 @@ class Scheduler:
     async def _check_deadlines(self, dispatcher: Dispatcher) -> None:
         while True:
             await dispatcher.pause(DEADLINE_SECONDS)
-            await tolerant(log, "deadlines", check_deadlines(self._store, self._command_link))
+            try:
+                await check_deadlines(self._store, self._command_link)
+            except Exception as error:  # noqa: BLE001 - a manually edited row must not stop claims
+                log.warning("deadlines: %s", error)
 
     async def _keep_house(self) -> None:
         """Runs one round of housekeeping, on its own link to the store, so that its lock waits do not delay claims."""

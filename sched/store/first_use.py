@@ -17,7 +17,10 @@ DEFERRED = (
         f"store.common.{name}"
         for name in ("changes", "children", "on_conflict", "order", "overdue", "redrive", "start_signals")
     ),
-    *(f"store.common.{name}" for name in ("calendars", "sweep_calendars", "tenant_store", "upsert", "watches")),
+    *(
+        f"store.common.{name}"
+        for name in ("calendars", "sweep_calendars", "tenant_store", "upsert", "watches", "late_runs")
+    ),
     *(f"store.common.limits.{name}" for name in ("declarations", "find_turns", "pauses")),
     "timing.hours",
 )

@@ -190,6 +190,11 @@ class StatusView:
         closed = sum(bool(limit.get("closed")) for limit in self.limits)
         return f"{count_text(closed, 'limit is', 'limits are')} closed" if closed else None
 
+    @property
+    def any_late(self) -> bool:
+        """Whether a late run has yet to end, or is dead."""
+        return not all(each["ended"] for each in self.late)
+
     def to_json(self) -> Row:
         """The keys are the fields and `why`, which explains each code in `degraded`."""
         why = {word: "; ".join(self.problem(word)) for word in self.degraded}

@@ -19,6 +19,7 @@ from rota.sched.store.common.limits.admission import add_causes
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, Row
 lazy from rota.sched.model.access import Sender
+lazy from rota.sched.store.common.late_runs import late_among
 lazy from rota.sched.store.protocol import Store
 
 NAMED_TENANTS = 5
@@ -177,6 +178,7 @@ def describe(store: Store, rows: Sequence[Row]) -> Steps[list[Row]]:
 
     A run that waits for limits (state `held`) also gets `waits`, which names these limits. Unlike in `rota show`,
     `waits` does not count the runs that are ahead of it. A paused job gets `at_resume`, and a dead parent `recovered`.
+    A run that has missed its deadline gets `late`.
     """
     ids = sorted({row.get("job_id") or row["id"] for row in rows if not row.get("name")})
     of_runs = sorted({row["job_id"] for row in rows if "job_id" in row})
@@ -190,6 +192,9 @@ def describe(store: Store, rows: Sequence[Row]) -> Steps[list[Row]]:
         for job, whole in zip(paused, (yield from with_calendars(store, paused)), strict=True):
             job["at_resume"] = at_resume(whole, now)
     yield from add_recovered(store, found)
+    runs = {(row["job_id"], row["scheduled_for"]): row for row in found if {"job_id", "scheduled_for"} <= row.keys()}
+    for late in (yield from late_among(store, [*runs]).steps()) if runs else ():
+        runs[late["job_id"], late["scheduled_for"]]["late"] = late
     return found
 
 

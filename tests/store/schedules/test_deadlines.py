@@ -1,0 +1,135 @@
+"""The check for late runs, on each store. tests/unit/schedules/test_late_runs.py has the cases that need a virtual clock."""
+
+import asyncio
+import time
+from datetime import timedelta
+
+import psycopg
+import pytest
+from rota import Call, Client, at, every
+from rota.sched.model.attempts import End
+from rota.sched.model.names import HandlerRow
+from rota.sched.scheduler.alerts import check_deadlines
+from rota.sched.store.common.late_runs import forget_late, next_check
+
+from tests.store.stores import on, on_every_store
+
+PAY = Call("pay", {"z": 1, "amount": 10**30}, "mail")
+SOON = 0.001
+
+
+@pytest.fixture
+def client(place):
+    page = {"handler": "page", "queue": "alerts", "parameter": "late"}
+    rows = [HandlerRow("pay", "shop", "mail", {}, {"on_dead": {"own_late": page}})]
+    place.house.run(place.store.announce(rows, ["mail"]))
+    with Client.open(place.url) as client:
+        yield client
+
+
+def check(place, schedulers=1):
+    """Returns the arguments of all alerts so far."""
+
+    async def one():
+        link = place.store.async_link("test")
+        try:
+            await check_deadlines(place.store, link)
+        finally:
+            await link.close()
+
+    async def together():
+        await asyncio.gather(*(one() for _ in range(schedulers)))
+
+    time.sleep(2 * SOON)
+    asyncio.run(together())
+    return [job["args"]["late"] for job in place.house.find("job", queue="alerts", limit=None)]
+
+
+def run(house, *kinds):
+    """Begins the due jobs, and ends the first of them in these ways."""
+    begun = house.begin(house.join("worker"), *house.claim(house.join()))
+    begun.sort(key=lambda each: each.key.scheduled_for)
+    house.run(house.store.settle([End(each.key, each.fence, kind) for each, kind in zip(begun, kinds, strict=False)]))
+    return begun
+
+
+@on_every_store
+def test_each_late_run_is_reported_once_and_no_other_is(place, client):
+    house, names = place.house, ("slow", "dead", "running", "stopped")
+    late = {name: client.submit(PAY, deadline=SOON, tenant="acme").id for name in names}
+    punctual = client.submit(PAY, deadline="1h").id
+    time.sleep(2 * SOON)
+    run(house, "succeeded", "dead")
+    client.cancel(late.pop("stopped"), running=True)
+    late["unclaimed"] = client.submit(PAY, deadline=house.now()).id
+    client.cancel(client.submit(PAY, deadline=SOON).id)
+    alerts = check(place, schedulers=3)
+    assert sorted(each["job_id"] for each in alerts) == sorted(late.values())
+    assert [[*each["args"].items()] for each in alerts] == [[*PAY.args.items()]] * 4
+    assert "No scheduler" not in (reasons := {each["job_id"]: each["reason"] for each in alerts})[late["slow"]]
+    assert reasons[late["dead"]] == " ".join(each.text for each in client.explain(late["dead"]))
+    for job in house.find("job", queue="alerts"):
+        assert (job["tenant"], job["policy"]["priority"]) == (None, 9)
+    client.redrive(late["dead"])
+    client.update(late["unclaimed"], args={"z": 2})
+    assert len(check(place)) == 4
+    ended = {each["job_id"]: each["ended"] for each in client.status().late}
+    assert ended == {job: name == "slow" for name, job in late.items()}
+    assert [len(client.get(job).late) for job in (late["slow"], punctual)] == [1, 0]
+    scheduler = min(each["id"] for each in client.status().members if each["kind"] == "scheduler")
+    events = house.run(house.store.next_events(scheduler))
+    assert sorted(each.job_id for each in events if each.type == "run.late") == sorted(late.values())
+    assert house.run(next_check(house.store)) > (house.now() + timedelta(minutes=50)).isoformat()
+
+
+@on_every_store
+def test_a_schedule_has_one_alert_for_its_missed_ticks_and_one_for_an_extra_run(place, client):
+    job = client.submit(PAY, every("1h"), name="hourly", deadline="10m").id
+    assert check(place) == []
+    place.house.bed.pass_time(5.5 * 3600)
+    (alert,) = check(place)
+    assert (alert["name"], alert["ticks"], alert["overdue"]) == ("hourly", 5, False)
+    place.house.claim(place.house.join(), closed=["alerts"])
+    client.update(job, deadline=SOON)
+    extra = client.trigger(job).run
+    assert [each["scheduled_for"] for each in check(place) if each != alert] == [extra.scheduled_for]
+
+
+@on_every_store
+def test_an_overdue_schedule_calls_the_same_handler(place, client):
+    client.submit(PAY, every("1d"), name="nightly", expect="26h")
+    place.house.keep_house()
+    place.house.bed.pass_time(27 * 3600)
+    place.house.keep_house()
+    assert [(each["name"], each["overdue"]) for each in check(place)] == [("nightly", True)]
+    assert client.status().late == []
+
+
+@on_every_store
+def test_an_erase_takes_the_alerts_of_the_tenant_and_housekeeping_the_old_reports(place, client):
+    client.submit(PAY, deadline=SOON, tenant="acme")
+    client.submit(PAY, at(place.house.now() + timedelta(days=9)), deadline="1h", tenant="acme")
+    other = client.submit(PAY, deadline=SOON).id
+    assert len(check(place)) == 2
+    client.erase("acme")
+    assert [each["job_id"] for each in check(place)] == [other]
+    assert place.house.run(next_check(place.store)) is None
+    for left in (1, 0):
+        place.house.run(forget_late(place.store, -2 * 86_400))
+        assert place.sql(f"select count(*) from {place.store.prefix}late") == [left]
+        if left:
+            client.cancel(other)
+
+
+@on("postgres")
+def test_a_success_that_commits_after_the_deadline_is_punctual(place, client):
+    job = client.submit(PAY, deadline="1h").id
+    (begun,) = run(place.house)
+    with psycopg.connect(place.url) as connection:
+        place.store.run_on(connection, place.store.settle([End(begun.key, begun.fence, "succeeded")]))
+        place.house.bed.sql(
+            "update rota.watch set due_at = now(), policy = json_build_object('deadline', now()) where job_id = %s", job
+        )
+        assert check(place) == []
+    assert check(place) == []
+    assert place.house.run(next_check(place.store)) is None
