@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from rota.sched.base.tracing import checked
 from rota.sched.model.inheritance import CHECKSUM
 from rota.sched.model.job import NewJob
-from rota.sched.model.names import latest
+from rota.sched.model.names import late_parameter, latest
 from rota.sched.model.on_dead import ReportedRun, policy_of, reaction
 from rota.sched.model.policy import MOST_URGENT, Policy
 from rota.sched.timing.schedule import Once
@@ -70,19 +70,17 @@ class Found(NamedTuple):
 def on_late_of(found: Found, rows: Sequence[Announced]) -> Mapping[str, str] | None:
     """Returns the `handler`, `queue` and `parameter` of the `on_late` of a run's job, or else of its handler or app.
 
-    If no worker has announced the job's own, and there is no other, its alert waits for a worker, and then dies.
+    The job's own counts only if a worker has announced that it takes a `LateRun`. Otherwise the name could start any handler.
     """
-    policy = policy_of(found)
-    name, own, unknown = policy.get("on_late"), None, None
-    if isinstance(name, str):
-        unknown = {"handler": name, "queue": found.queue, "parameter": "late"}
+    own = None
+    if isinstance(name := policy_of(found).get("on_late"), str):
         near = [row for row in rows if found.queue in row.queues]  # another app may have a handler of this name
-        if row := latest(near, [name]).get(name) or latest(rows, [name]).get(name):
-            parameter = next(iter(row.schema.get("required") or row.schema.get("properties") or ()), "late")
+        row = latest(near, [name]).get(name) or latest(rows, [name]).get(name)
+        if row and (parameter := late_parameter(row)):
             own = {"handler": row.name, "queue": row.queue, "parameter": parameter}
     declared = (reaction(found.handler, found.queue, rows, *keys) for keys in (("own_late", ""), ("", "app_late")))
     alerted = _meta(found).get(ALERTED, ())
-    return next((to for to in (own, *declared, None if own else unknown) if to and to["handler"] not in alerted), None)
+    return next((to for to in (own, *declared) if to and to["handler"] not in alerted), None)
 
 
 def alert_for(found: Found, to: Mapping[str, str], args: str, name: str | None, reason: str) -> NewJob:

@@ -3,7 +3,8 @@
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from rota import App, Context, LateRun, Limit, Retry, Secret, after, cron, every
+from pydantic import SecretStr
+from rota import App, Context, LateRun, Limit, Retry, after, cron, every
 from rota.testing import Sandbox
 
 MONDAY = datetime(2030, 1, 7, tzinfo=UTC)
@@ -20,7 +21,7 @@ class Shop:
             self.alerts.append(late)
 
         @self.app.handler(deadline="1h", retry=Retry(attempts=1))
-        def work(ctx: Context, hours: float = 0, fail: bool = False, token: Secret[str] | None = None) -> None:
+        def work(ctx: Context, hours: float = 0, *, fail: bool = False, token: SecretStr | None = None) -> None:
             if hours:
                 ctx.sleep("work", hours * 3600)
             assert not fail
@@ -42,7 +43,7 @@ def shop():
 
 
 def test_a_sleeping_run_is_reported_at_its_deadline_and_goes_on(shop):
-    job = shop.client.submit(shop.work.call(hours=3, token=Secret("hunter2"))).id
+    job = shop.client.submit(shop.work.call(hours=3, token=SecretStr("hunter2"))).id
     shop.client.submit(shop.work.call(hours=0.9))
     (alert,) = [run for run in shop.advance("2h") if run.handler == "page"]
     assert alert.at - MONDAY - timedelta(hours=1) < timedelta(seconds=1)
@@ -172,7 +173,7 @@ def test_an_alert_that_submits_late_jobs_escalates_but_does_not_loop():
         heard.append("page")
         stuck.call().submit(on_late=page)
 
-    @app.handler(deadline="1m", limit=Limit("stuck", concurrency=1))
+    @app.handler(deadline="1m", limit=Limit("stuck", running=1))
     def stuck() -> None: ...
 
     with Sandbox(app) as sandbox:
