@@ -103,7 +103,7 @@ def test_a_tick_that_overlap_skips_is_late_also_after_the_end_of_its_schedule(sh
 
 def test_a_tick_that_an_edit_or_a_calendar_takes_away_is_not_late(shop):
     edited = shop.client.submit(shop.work.call(), NINE).id
-    shop.client.submit(shop.work.call(), cron("0 9 * * *", calendar="firm"))
+    shop.client.submit(shop.work.call(), cron("0 9 * * *", calendar="firm", roll="skip"))
     shop.advance("12h")
     shop.client.update(edited, when=cron("0 15 * * *"))
     shop.client.set_calendar("firm", closed=["2030-01-08"])
