@@ -59,7 +59,7 @@ _URGENT = "urgent", ""
 @lru_cache(maxsize=100)
 def _next_due(queues: tuple[str, ...]) -> sa.CompoundSelect[Any]:
     """The statement that reads when the next job, schedule and ready run of each queue is due, and whether any is urgent."""
-    parts: list[sa.Select[Any]] = [*ANY_URGENT]
+    parts: list[Any] = [*ANY_URGENT]
     for queue in queues:
         mine = (_j.queue == queue, ~_j.paused, _j.waits_for.is_(None))
         for kind, column, where in (

@@ -21,7 +21,7 @@ from rota.sched.timing.schedule import after, every
 from tests.store.stores import on_every_store
 
 REMEDY = "add the column to INHERITED in sched/model/job.py, and to every table: docs/contributing/changes.md"
-NOT_COPIED = {"scheduled_for", "part", "missed", "waits_for"}
+NOT_COPIED = {"scheduled_for", "part", "missed", "waits_for", "urgency"}
 """Jobs and runs both have these columns, but each run has values of its own."""
 TIED = Policy(timeout=7.0, app="shop", dead="a run", meta={"needs": "nothing"})
 
@@ -53,7 +53,14 @@ def test_the_tables_of_the_sql_store_have_the_listed_columns():
 def test_both_stores_have_the_same_columns_for_a_job(store_url):
     with psycopg.connect(store_url) as db:
         postgres = {column.name for column in db.execute("select * from rota.job").description}
-    assert postgres ^ {*tables.job.c.keys()} == {"part", "is_schedule", "json_order", "name_scope", "calendar"}, REMEDY
+    assert postgres ^ {*tables.job.c.keys()} == {
+        "part",
+        "is_schedule",
+        "json_order",
+        "name_scope",
+        "calendar",
+        "urgency",
+    }, REMEDY
 
 
 def test_the_types_of_rows_have_the_listed_columns():
