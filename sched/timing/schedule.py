@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, fields, replace
 from datetime import UTC, date, datetime, timedelta
 from typing import Any, Literal, TypedDict, Unpack, get_args
 
-from rota.sched.base.arguments import check_count, check_text, quoted
+from rota.sched.base.arguments import check_count, check_filled, check_text, quoted
 from rota.sched.base.durations import delay_seconds, duration_text, rfc3339, seconds, utc, wall_time, written_time
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.arguments import LONGEST, chooses_days, cron_texts, excluded, months_in
@@ -221,6 +221,7 @@ class Schedule:
             self._set(days=None)
             return
         check_text(self.calendar, "calendar", LONGEST)
+        check_filled(self.calendar, "calendar")
         if self.business_day is not None:
             self.check_for_job()
             self._check_business_day()

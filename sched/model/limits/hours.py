@@ -5,7 +5,7 @@ the hours again when a worker asks to begin the run, as it does for a rate (`pac
 """
 
 import math
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Any, NamedTuple
 
@@ -66,6 +66,36 @@ def check_that_it_opens(limit: StoredLimit, now: datetime) -> None:
         )
 
 
+class Openings:
+    """When the closed groups of held runs open, as far as a scheduler has seen them. The hours may have changed since."""
+
+    def __init__(self) -> None:
+        self._groups: dict[datetime, set[str]] = {}
+
+    def note(self, limits: Mapping[str, StoredLimit], groups: Iterable[str], now: datetime) -> set[str]:
+        """Returns the closed ones among these groups, each as its gates, and remembers when they open."""
+        closed = _closures(limits, now)
+        found = set()
+        for gates in groups if closed else ():
+            if ends := [closed[name].until for name, _ in gates_in(gates) if name in closed]:
+                found.add(gates)
+                if all(ends):
+                    self._groups.setdefault(max(filter(None, ends)), set()).add(gates)
+        return found
+
+    def opened(self, now: datetime) -> list[str]:
+        """Returns the groups whose time has come, and forgets them."""
+        return [gates for at in [at for at in self._groups if at <= now] for gates in sorted(self._groups.pop(at))]
+
+    def wait(self, now: datetime) -> float:
+        """The seconds until the next opening."""
+        return Closure(min(self._groups, default=None)).seconds(now)
+
+
+def _closures(limits: Mapping[str, StoredLimit], now: datetime) -> dict[str, Closure]:
+    return {name: closure for name, limit in limits.items() if (closure := closure_of(limit, now))}
+
+
 def has_hours(limits: Mapping[str, StoredLimit], gates: str) -> bool:
     """Whether a run with these gates has a limit with hours."""
     return any(name in limits and limits[name].has_hours for name, _ in gates_in(gates))
@@ -76,6 +106,6 @@ def shut_out[K](limits: Mapping[str, StoredLimit], runs: Mapping[K, str], now: d
 
     A wait above MOMENT returns a run to the schedulers. It is kept short, because a worker spends it if the run is locked.
     """
-    closed = {name: each.seconds(now) for name, limit in limits.items() if (each := closure_of(limit, now))}
+    closed = {name: each.seconds(now) for name, each in _closures(limits, now).items()}
     waits = {run: max(closed.get(name, 0.0) for name, _ in gates_in(each)) for run, each in runs.items() if closed}
     return {run: min(wait, 2 * MOMENT) for run, wait in waits.items() if wait}

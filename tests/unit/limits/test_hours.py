@@ -147,3 +147,17 @@ def test_the_commands(tmp_path):
     assert "leave out ids" in rota("pause", "--all", "--queue", "shop", code=2)
     assert "no queue 'alrets'" in rota("pause", "--all", "--for", "2h", "--except", "alrets")
     assert [json.loads(rota("resume", "--all", "--json"))["changed"] for _ in range(2)] == [True, False]
+
+
+def test_a_tenant_in_a_long_line_of_closed_ones_starts_at_its_opening_without_a_scan(box):
+    marks = box.client.store.bookmarks
+    marks.window = 2
+    for n in range(12):
+        box.client.set_limit(f"tenant:t{n:02}", open=cron(f"* {19 if n == 7 else 23} * * *"))
+        box.client.submit(plain.call(), tenant=f"t{n:02}")
+    for _ in range(12):
+        assert box.run_due() == []
+    marks.arrived.clear()
+    marks.scans.clear()
+    box.now = utc("2030-07-12 19:00")
+    assert len(box.run_due()) == 1

@@ -12,7 +12,8 @@ If a line is long, `look` reads only a *window* of it: the groups after the one 
 
 If few groups of a window can start, for example because their keys are paused, the next call reads the next window, and
 so scans the line. Meanwhile, free room goes to the groups in which a run was recently held or started. So a healthy key
-does not wait for a scan over thousands of paused keys.
+does not wait for a scan over thousands of paused keys. The same goes for a group whose opening hours begin, because the
+scan has noted their time. So it passes closed groups slowly, and only to find changes.
 """
 
 from collections import defaultdict
@@ -27,6 +28,7 @@ from rota.sched.model.limits import JOB, StoredLimit
 from rota.sched.model.limits.admission import AGAIN, LineName, Turns, Window, plan
 from rota.sched.model.limits.gauge import measure
 from rota.sched.model.limits.groups import TENANT, HeldGroup, Slot, gates_in, place_of, queue_in, shared_in
+from rota.sched.model.limits.hours import Openings
 from rota.sched.store.common.limits.admission import groups_with_costs, limits_of, may_start, slots_with_costs
 from rota.sched.store.common.limits.shared_queues import SharedQueues
 lazy from rota.sched.store.protocol import Store
@@ -40,6 +42,8 @@ SCAN_PAUSE = 0.05
 """The pause before the next window, in seconds, if most keys of a window could not start."""
 BUSY_SCAN_PAUSE = 0.25
 """Replaces SCAN_PAUSE while the scheduler has a backlog of other jobs, whose throughput would otherwise drop by a sixth."""
+CLOSED_SCAN_PAUSE = 0.25
+"""The pause before the next window, if all groups of a window are outside their opening hours."""
 _CHUNK = 20
 """The number of groups that a look reads at once while it finds the sections."""
 _RECENT = 50
@@ -70,6 +74,7 @@ class Bookmarks:
     """
     arrived: list[str] = field(default_factory=list)
     started: list[str] = field(default_factory=list)
+    openings: Openings = field(default_factory=Openings)
     queues: SharedQueues = field(default_factory=SharedQueues)
     chance: Chance = CHANCE
 
@@ -179,6 +184,7 @@ def look(  # noqa: PLR0913 - each is an input of the decision
         else:
             lines[LineName(section.name, queue_in(head) if marks.queues.weights else "")].append(section)
 
+    marks.note(marks.openings.opened(now))
     short: list[str] = []
     long: dict[LineName, _Part] = {}
     for name, line in lines.items():
@@ -199,6 +205,8 @@ def look(  # noqa: PLR0913 - each is an input of the decision
     in_windows = [gates for part in long.values() for gates in part.gates]
     spares = [gates for part in long.values() for gates in part.spare]
     limits = yield from limits_of(store, [*short, *in_windows, *spares], limits)
+    closed = marks.openings.note(limits, [*in_windows, *spares], now)
+    in_windows, spares = ([gates for gates in some if gates not in closed] for some in (in_windows, spares))
     weights = (rule.get("weight", 1) for limit in limits.values() for rule in limit.own.get("keys", {}).values())
     groups: dict[str, HeldGroup] = {}
     for some, count in (([*full, *in_windows], max(weights, default=1) + 1), ([*short, *spares], most)):
@@ -215,7 +223,7 @@ def look(  # noqa: PLR0913 - each is an input of the decision
     turns = plan(limits, slots, whole, now, most, windows=windows, weights=marks.queues.weights, chance=marks.chance)
     if dry and (turns.take or not most):
         return turns
-    return _move_on(marks, long, limits, turns)
+    return _move_on(marks, long, limits, _by(turns, marks.openings.wait(now)) if long else turns, closed)
 
 
 def free_room(store: Store, names: Collection[str], now: datetime) -> Steps[dict[str, int]]:
@@ -270,7 +278,7 @@ class _Part(NamedTuple):
 
 
 def _move_on(
-    marks: Bookmarks, long: Mapping[LineName, _Part], limits: Mapping[str, StoredLimit], turns: Turns
+    marks: Bookmarks, long: Mapping[LineName, _Part], limits: Mapping[str, StoredLimit], turns: Turns, closed: set[str]
 ) -> Turns:
     """Records where the scan of each long line continues. Shortens the wait while a line has room and unread keys."""
     taken = [group.limits for group in turns.take]
@@ -282,7 +290,13 @@ def _move_on(
         size = marks.enough + 2 * served if name in turns.stops else max(marks.window, 2 * served)
         marks.sizes[name] = min(size, WIDER * marks.window)
         if name not in turns.stops and (served or end > part.place):  # the scan rests after a round with no start
-            soonest = min(soonest, 0.0 if served >= marks.enough else marks.scan_pause)
+            pause = max(marks.scan_pause, CLOSED_SCAN_PAUSE * closed.issuperset(part.gates))
+            soonest = min(soonest, 0.0 if served >= marks.enough else pause)
     if long:
         marks.started = _latest(marks.started, taken)
+    return _by(turns, soonest)
+
+
+def _by(turns: Turns, soonest: float) -> Turns:
+    """Plans the next look in these seconds at the latest."""
     return turns._replace(wait=min(turns.wait, soonest), soonest=soonest) if soonest < turns.soonest else turns
