@@ -11,6 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 from typing import Any, NamedTuple
 
+from rota.sched.base.chance import CHANCE
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.deadlines import UNCLAIMED, Late, Seen, Times, Verdict, Watch, alert_id, judge
 from rota.sched.model.declared_schedules import stored_schedule
@@ -202,8 +203,10 @@ def add_overdue(store: Store, job_id: str, tick: str, overdue_at: str) -> Steps[
 
 @transaction(pinned=True, reads=True)
 def unreported(store: Store) -> Steps[list[Found]]:
-    sql = f"select {', '.join(Found._fields)} from {store.prefix}late where reported_at is null limit {REPORTS}"
-    return [Found(*_plain(row)) for row in (yield store.query(sql))]
+    """A batch to report. Of many, it picks some at random, so that schedulers share the work."""
+    sql = f"select {', '.join(Found._fields)} from {store.prefix}late where reported_at is null limit {5 * REPORTS}"
+    rows = yield store.query(sql)
+    return [Found(*_plain(row)) for row in (CHANCE.sample(rows, REPORTS) if len(rows) > REPORTS else rows)]
 
 
 @transaction(pinned=True, reads=True)
@@ -220,9 +223,16 @@ def report(store: Store, reports: Sequence[Report]) -> Steps[list[Report]]:
     sql = f"select id from {late} where id in :ids and reported_at is null{store.skipping_locked()}"
     mine = {str(each) for (each,) in (yield store.query(sql, ids=[each.found.id for each in reports]))}
     reports = [each for each in reports if each.found.id in mine]
-    for each in reports:
-        sql = f"update {late} set reported_at = :now, reason = :reason, policy = null where id = :id"
-        yield store.query(sql, now=now, reason=each.reason[:2000], id=each.found.id)
+    if not reports:
+        return []
+    cases = " ".join(f"when :id_{n} then :why_{n}" for n in range(len(reports)))
+    yield store.query(
+        f"update {late} set reported_at = :now, policy = null, reason = case id {cases} end where id in :ids",
+        **{f"id_{n}": each.found.id for n, each in enumerate(reports)},
+        **{f"why_{n}": each.reason[:2000] for n, each in enumerate(reports)},
+        now=now,
+        ids=sorted(mine),
+    )
     for alerts in in_batches([each.alert for each in reports if each.alert]):
         yield from all_or_none(store.submit(alerts)).steps()
     if runs := [each for each in reports if not each.found.overdue]:  # the check of `expect` adds `job.overdue`

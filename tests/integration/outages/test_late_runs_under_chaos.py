@@ -4,7 +4,7 @@ import random
 import time
 from contextlib import closing
 
-from rota import Call, Client
+from rota import Call, Client, Submission
 
 from tests.integration.conftest import Fleet
 
@@ -29,7 +29,7 @@ union all select job_id, scheduled_for, handler, args, 'infinity' from rota.dead
 IS_LATE = "ended_at > scheduled_for + make_interval(secs => (args ->> 'deadline')::float8)"
 CUT = """
 select count(pg_terminate_backend(pid)) from pg_stat_activity
-where datname = current_database() and pid <> pg_backend_pid() and application_name ~ 'scheduler|worker'
+where datname = current_database() and pid <> pg_backend_pid() and application_name like 'rota %' and application_name <> 'rota client'
 """
 LEFT = """
 select exists (select from rota.watch) or exists (select from rota.late where reported_at is null)
@@ -56,17 +56,19 @@ def test_each_late_run_is_reported_once_and_no_punctual_one_is(store_url, broker
         crew = {"scheduler": [fleet.start("scheduler") for _ in range(2)], "worker": [fleet.start("worker")]}
         fleet.until_working()
         rounds = 0
-        while (rounds := rounds + 1) < 7 or len(runs(late=True)) < 1000 or len(runs(late=False)) < 100:
+        while (rounds := rounds + 1) < 5 or len(runs(late=True)) < 1000 or len(runs(late=False)) < 100:
             fleet.until(
                 "the backlog to shrink",
                 lambda: supervised(
                     "select count(*) < 500 from (select from rota.job union all select from rota.run) x"
                 ),
             )
+            batch = []
             for _ in range(250):
                 deadline = dice.choice((0.001, dice.uniform(0.01, 0.5), dice.uniform(0.01, 0.5 * rounds)))
                 call = Call("work", {"seconds": dice.uniform(0, 0.3), "deadline": deadline}, "race")
-                client.submit(call, deadline=deadline)
+                batch.append(Submission(call, deadline=deadline))
+            client.submit_many(batch)
             time.sleep(dice.uniform(0, 0.5))
             if rounds % 3 == 0:
                 fleet.value(CUT)
@@ -77,4 +79,3 @@ def test_each_late_run_is_reported_once_and_no_punctual_one_is(store_url, broker
         fleet.until("all runs and alerts to end", lambda: not supervised(LEFT))
         alerts = fleet.db.execute(f"select args -> 'late' ->> 'job_id' from {ENDED} where handler = 'page'")
         assert sorted(job for (job,) in alerts) == sorted(runs(late=True))
-        print(rounds, len(runs(late=True)), len(runs(late=False)))

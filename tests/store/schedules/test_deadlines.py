@@ -7,9 +7,10 @@ from datetime import timedelta
 import psycopg
 import pytest
 from rota import Call, Client, at, every
+from rota.sched.base.sizes import LARGE
 from rota.sched.model.attempts import End
 from rota.sched.model.names import HandlerRow
-from rota.sched.scheduler.alerts import check_deadlines
+from rota.sched.scheduler import alerts
 from rota.sched.store.common.late_runs import forget_late, next_check
 
 from tests.store.stores import on, on_every_store
@@ -33,7 +34,7 @@ def check(place, schedulers=1):
     async def one():
         link = place.store.async_link("test")
         try:
-            await check_deadlines(place.store, link)
+            await alerts.check_deadlines(place.store, link)
         finally:
             await link.close()
 
@@ -42,7 +43,7 @@ def check(place, schedulers=1):
 
     time.sleep(2 * SOON)
     asyncio.run(together())
-    return [job["args"]["late"] for job in place.house.find("job", queue="alerts", limit=None)]
+    return [place.house.future(job["id"])["args"]["late"] for job in place.house.find("job", queue="alerts")]
 
 
 def run(house, *kinds):
@@ -63,10 +64,10 @@ def test_each_late_run_is_reported_once_and_no_other_is(place, client):
     client.cancel(late.pop("stopped"), running=True)
     late["unclaimed"] = client.submit(PAY, deadline=house.now()).id
     client.cancel(client.submit(PAY, deadline=SOON).id)
-    alerts = check(place, schedulers=3)
-    assert sorted(each["job_id"] for each in alerts) == sorted(late.values())
-    assert [[*each["args"].items()] for each in alerts] == [[*PAY.args.items()]] * 4
-    reasons = {each["job_id"]: each["reason"] for each in alerts}
+    found = check(place, schedulers=3)
+    assert sorted(each["job_id"] for each in found) == sorted(late.values())
+    assert [[*each["args"].items()] for each in found] == [[*PAY.args.items()]] * 4
+    reasons = {each["job_id"]: each["reason"] for each in found}
     assert reasons[late["dead"]] == " ".join(each.text for each in client.explain(late["dead"]))
     for job in house.find("job", queue="alerts"):
         assert (job["tenant"], job["policy"]["priority"]) == (None, 9)
@@ -80,6 +81,20 @@ def test_each_late_run_is_reported_once_and_no_other_is(place, client):
     events = house.run(house.store.next_events(scheduler))
     assert sorted(each.job_id for each in events if each.type == "run.late") == sorted(late.values())
     assert house.run(next_check(house.store)) > (house.now() + timedelta(minutes=50)).isoformat()
+
+
+@on_every_store
+def test_many_late_runs_are_explained_together(place, client, monkeypatch):
+    monkeypatch.setattr(alerts, "FOLLOWED", 0)
+    large = Call("pay", {"text": "x" * 2 * LARGE}, "mail")
+    jobs = {client.submit(call, deadline=SOON).id: call.args for call in (PAY, PAY, PAY, large)}
+    time.sleep(2 * SOON)
+    run(place.house, "succeeded", "dead")
+    client.pause(paused := client.submit(PAY, deadline=SOON).id, reason="the bank is down")
+    found = {each["job_id"]: each for each in check(place)}
+    assert {job: each["args"] for job, each in found.items()} == {**jobs, paused: PAY.args}
+    words = (" took ", " failed for good ", " on worker ", " on worker ", "the bank is down")
+    assert [word for word, job in zip(words, [*jobs, paused], strict=True) if word not in found[job]["reason"]] == []
 
 
 @on_every_store
