@@ -240,14 +240,16 @@ _EXISTS = "select to_regclass(%s)"
 def grant_rights(url: str) -> None:
     """Runs the documented grants that follow each migration."""
     with psycopg.connect(trust.as_role("owner", url)) as connection:
-        pauses = "rota.pause " if connection.execute(_EXISTS, ["rota.pause"]).fetchone()[0] else "rota.paused_run "
+
+        def existing(listed: re.Match[str]) -> str:
+            names = listed[0].split(", ")
+            names += ["rota.paused_run"] * ("rota.pause" in names)  # its name in earlier releases
+            return ", ".join(name for name in names if connection.execute(_EXISTS, [name]).fetchone()[0])
+
         for kind in ("worker", "client", "reader"):
-            for line in trust.grants(kind).replace("rota.pause ", pauses).splitlines():
-                if (
-                    not (one := re.search(r" on (rota\.\w+)", line))
-                    or connection.execute(_EXISTS, one.groups()).fetchone()[0]
-                ):
-                    connection.execute(line)
+            for line in trust.grants(kind).splitlines():
+                if " on  " not in (known := re.sub(r"(?<= on )rota\.\w+(, rota\.\w+)*", existing, line)):
+                    connection.execute(known)
 
 
 @pytest.fixture(scope="session")

@@ -254,7 +254,7 @@ PYTHON = """
 come from `rota.testing`. `Handler`, `RunKey`, `Gap`, `Applied` and `Reason` are types of results, which `rota` does not export.
 
 A `Duration` is a number of seconds, a `timedelta`, or [text](../explanation/time.md#durations-and-times-as-text) such as `90s`.
-`When` is the result of `at`, `after`, `cron` or `every`.
+`When` is the result of `at`, `after`, `cron`, `every` or `rrule`.
 """
 
 ERRORS = tuple(
@@ -314,7 +314,7 @@ SECTIONS: dict[str, tuple[Any, ...]] = {
     ),
     "Limit jobs": (rota.Limit, rota.Each, rota.Breaker),
     "End an attempt": (rota.NoRetry, rota.RetryAfter, rota.Snooze, rota.Cancel, rota.NoSignal, rota.Suspend),
-    "Set the time": (rota.at, rota.after, rota.cron, rota.every, Schedule),
+    "Set the time": (rota.at, rota.after, rota.cron, rota.every, rota.rrule, Schedule, rota.Calendar),
     "Submit and manage jobs": (rota.Call, rota.Client, rota.AsyncClient, rota.Submission),
     "Use only RabbitMQ": (rota.BrokerClient,),
     "Test with `rota.testing`": (rota.testing.Sandbox,),

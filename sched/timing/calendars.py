@@ -19,7 +19,6 @@ lazy from difflib import get_close_matches
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.errors import UsageError
 lazy import holidays
-lazy from holidays.registry import COUNTRIES, FINANCIAL
 
 WEEKDAYS = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
 MOST_ENTRIES = 10_000
@@ -230,7 +229,7 @@ def _closed_days(calendar: Calendar, year: int) -> dict[int, str]:
     weekend = [day for day in days if _SHORT[day.weekday()] in (calendar.weekend or ())]
     if calendar.base:
         entity, region = _place(calendar.base, "base")
-        place = getattr(holidays, entity)(subdiv=region, years=year, language="en_US")
+        place = entity(subdiv=region, years=year, language="en_US")
         named = dict(place)
         if calendar.weekend is None:
             weekend = [day for day in days if place.is_weekend(day) and not place.is_working_day(day)]
@@ -251,46 +250,57 @@ def _within(days: Iterable[Span], year: int) -> Iterator[tuple[date, str]]:
             yield date.fromordinal(ordinal), name
 
 
-@cache
-def _entities() -> dict[str, tuple[str, ...]]:
-    """For each code of a country or exchange, its names in `holidays`: the class, the usual code, and aliases."""
-    every = (*COUNTRIES.values(), *FINANCIAL.values())
-    return {code: names for names in every for code in names if is_code(code)}
+@lru_cache(maxsize=1024)
+def _entity(code: str) -> type[holidays.HolidayBase] | None:
+    """The class that `holidays` has for the code of a country or exchange."""
+    for find in (holidays.country_holidays, holidays.financial_holidays):
+        with suppress(NotImplementedError, TypeError):  # the latter for the name of one of its constants
+            return type(find(code)) if is_code(code) else None
+    return None
 
 
 @cache
-def _regions(entity: str) -> dict[str, str]:
+def _known() -> dict[str, str]:
+    """Maps the codes of countries and exchanges to themselves, and their names to the usual code. It loads all of them."""
+    listings = (holidays.list_supported_countries, holidays.list_supported_financial)
+    usual = [code for listing in listings for code in listing(include_aliases=False)]
+    names = {entity.__mro__[1].__name__.upper(): code for code in usual if (entity := _entity(code))}
+    return names | {code: code for listing in listings for code in listing()}
+
+
+def _regions(entity: type[holidays.HolidayBase]) -> dict[str, str]:
     """The regions of a country, by their part of a code. Some are words, such as "Stadt Zurich"."""
-    return {region.upper().replace(" ", "-"): region for region in getattr(holidays, entity).subdivisions}
+    return {region.upper().replace(" ", "-"): region for region in entity.subdivisions}
 
 
-def _place(code: object, what: str) -> tuple[str, str | None]:
+def _place(code: object, what: str) -> tuple[type[holidays.HolidayBase], str | None]:
     """Returns the class and the region that `holidays` has for a code."""
     if not isinstance(code, str):
         raise UsageError(f"{what} is {quoted(code)}: give {_ANY_CODE}")
-    entity, hyphen, region = code.partition("-")
-    if entity in _entities() and (not hyphen or region in _regions(entity)):
-        return _entities()[entity][0], _regions(entity)[region] if hyphen else None
+    country, hyphen, region = code.partition("-")
+    if (entity := _entity(country)) and (not hyphen or region in _regions(entity)):
+        return entity, _regions(entity)[region] if hyphen else None
     remedy = _ask(_similar(code)) or f"give {_ANY_CODE}"
-    if entity in _entities():
+    if entity:
         regions = ", ".join(_regions(entity))
-        remedy = f"{remedy.rstrip('?')}{'?' if '?' in remedy else '.'} The regions of {entity} are: {regions or 'none'}"
+        remedy = (
+            f"{remedy.rstrip('?')}{'?' if '?' in remedy else '.'} The regions of {country} are: {regions or 'none'}"
+        )
     raise UsageError(f"{what} is {quoted(code)}, which is no known code: {remedy}")
 
 
 def _similar(name: str) -> list[str]:
     """Returns the codes that a wrong name may stand for: "de_be", "Germany", "DE-Berlin" or "NYSX"."""
     words = re.findall(r"[^\W_]+", name[:100].upper())
-    known = {names[0].upper(): names[1] for names in _entities().values()} | {code: code for code in _entities()}
+    known = _known()
     if (whole := "".join(words)) in known:
         return [known[whole]]
-    if words and words[0] in known:
-        entity, region = known[words[0]], "-".join(words[1:])
-        aliases = getattr(holidays, entity).subdivisions_aliases
+    if words and words[0] in known and (entity := _entity(country := known[words[0]])):
+        region, aliases = "-".join(words[1:]), entity.subdivisions_aliases
         regions = {alias.upper().replace(" ", "-"): str(code) for alias, code in aliases.items()} | _regions(entity)
         near = [region] if region in regions else get_close_matches(region, regions, 3, 0.7)
-        codes = (f"{entity}-{regions[each].upper().replace(' ', '-')}" for each in near)
-        return list(dict.fromkeys(codes)) or [entity]
+        codes = (f"{country}-{regions[each].upper().replace(' ', '-')}" for each in near)
+        return list(dict.fromkeys(codes)) or [country]
     near = get_close_matches(whole, known, 3, 0.65 if is_code(name) else 0.85)
     return list(dict.fromkeys(known[each] for each in near))
 

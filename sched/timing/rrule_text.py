@@ -10,7 +10,7 @@ from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.zones import both_folds, zone
-lazy from icalendar.timezone.windows_to_olson import WINDOWS_TO_OLSON
+lazy from icalendar.timezone import tzp
 
 LONGEST = 20_000
 """The longest text of a rule, in characters. It has room for about 1,000 times in EXDATE."""
@@ -133,7 +133,7 @@ def _lines(text: str) -> tuple[str, tuple[str, str | None] | None, list[tuple[st
 
 def _zone(name: str) -> str:
     """Outlook writes the names of Windows, such as "W. Europe Standard Time"."""
-    return zone(WINDOWS_TO_OLSON.get(name, name) if " " in name else name).key
+    return zone(str(tzp.timezone(name) or name) if " " in name else name).key
 
 
 def _time(value: str, what: str) -> datetime:

@@ -59,6 +59,10 @@ OWN = {
     "_has_streamed",
     "_whole",
     "_with_connection",
+    "_defaults",
+    "_for_jobs",
+    "_job_defaults",
+    "_update",
 }
 """Rota's own names, which one of its modules uses on the objects of another."""
 SELF = {"self", "cls", "super()", "type(self)"}
@@ -75,7 +79,9 @@ PUBLIC_MODULES = [
     r"django\.(apps|conf|urls|db|db\.transaction|db\.(backends|models)\.signals|utils|utils\.(module_loading|timezone|translation))",
     r"django\.core(\.(cache|checks|exceptions|signals|management\.base|management\.commands\.migrate))?",
     r"cryptography\.(exceptions|hazmat\.primitives\.ciphers\.aead)",
+    r"dateutil\.rrule",
     r"hypothesis\.\w+",
+    r"icalendar\.timezone",
     r"pika\.(adapters\.asyncio_connection|channel|exceptions|frame|spec)",
     r"prometheus_client\.(core|exposition)",
     r"psycopg\.(abc|adapt|conninfo|errors|pq|pq\.abc|rows|sql|types\.(array|json))",
