@@ -286,7 +286,7 @@ def policy(  # noqa: PLR0913 - OWN
     on_late: Reacting | str | None = None,
 ) -> Policy:
     """Creates a job's policy from the options of a submit. Raises UsageError for invalid values."""
-    if retry is timeout is expires is expect is priority is deadline is on_late is None:
+    if (retry, timeout, expires, expect, priority, deadline, on_late) == (None,) * len(OWN):
         return NO_POLICY
     times = positive(timeout, "timeout"), positive(expires, "expires"), positive(expect, "expect")
     return Policy(_numbers(retry), *times, check_priority(priority), _deadline(deadline), _handler_name(on_late))
