@@ -29,6 +29,7 @@ from rota.sched.model.limits import JOB, StoredLimit
 from rota.sched.model.limits.admission import AGAIN, LineName, Starts, Turns, Window, plan
 from rota.sched.model.limits.gauge import measure
 from rota.sched.model.limits.groups import TENANT, HeldGroup, Slot, gates_in, place_of, queue_in, shared_in
+from rota.sched.model.limits.hours import Openings
 from rota.sched.model.urgent import PRIORITIES, UrgentLane
 from rota.sched.store.common.limits.admission import groups_with_costs, limits_of, may_start, slots_with_costs
 from rota.sched.store.common.limits.shared_queues import SharedQueues
@@ -43,6 +44,8 @@ SCAN_PAUSE = 0.05
 """The pause before the next window, in seconds, if most keys of a window could not start."""
 BUSY_SCAN_PAUSE = 0.25
 """Replaces SCAN_PAUSE while the scheduler has a backlog of other jobs, whose throughput would otherwise drop by a sixth."""
+CLOSED_SCAN_PAUSE = 0.25
+"""The pause before the next window, if all groups of a window are outside their opening hours."""
 _CHUNK = 20
 """The number of groups that a look reads at once while it finds the sections."""
 _RECENT = 50
@@ -190,6 +193,7 @@ def look(  # noqa: PLR0913 - each is an input of the decision
         else:
             lines[LineName(section.name, queue_in(head) if marks.queues.weights else "")].append(section)
 
+    marks.note(marks.openings.opened(now))
     short, long = yield from _read_lines(store, marks, lines, limits)
     in_windows = [gates for part in long.values() for gates in part.gates]
     spares = [gates for part in long.values() for gates in part.spare]
@@ -197,6 +201,8 @@ def look(  # noqa: PLR0913 - each is an input of the decision
         urgent, after = yield from _urgent(store, marks)
     short = [*dict.fromkeys([*short, *(gates for gates in urgent if queue_in(gates) not in marks.queues.yielding)])]
     limits = yield from limits_of(store, [*short, *in_windows, *spares], limits)
+    closed = marks.openings.note(limits, [*in_windows, *spares], now)
+    in_windows, spares = ([gates for gates in some if gates not in closed] for some in (in_windows, spares))
     weights = (rule.get("weight", 1) for limit in limits.values() for rule in limit.own.get("keys", {}).values())
     groups: dict[tuple[str, int], HeldGroup] = {}
     for some, count in (([*full, *in_windows], max(weights, default=1) + 1), ([*short, *spares], most)):
@@ -228,8 +234,8 @@ def look(  # noqa: PLR0913 - each is an input of the decision
         return turns
     marks.urgent, marks.starts = after, dict([*(turns.starts or {}).items()][-_COUNTED:])
     if any(after.values()):
-        turns = turns._replace(wait=min(turns.wait, marks.scan_pause))
-    return _move_on(marks, long, limits, turns)
+        turns = _by(turns, marks.scan_pause)
+    return _move_on(marks, long, limits, _by(turns, marks.openings.wait(now)) if long else turns, closed)
 
 
 def _read_lines(
@@ -326,7 +332,7 @@ class _Part(NamedTuple):
 
 
 def _move_on(
-    marks: Bookmarks, long: Mapping[LineName, _Part], limits: Mapping[str, StoredLimit], turns: Turns
+    marks: Bookmarks, long: Mapping[LineName, _Part], limits: Mapping[str, StoredLimit], turns: Turns, closed: set[str]
 ) -> Turns:
     """Records where the scan of each long line continues. Shortens the wait while a line has room and unread keys."""
     taken = [group.limits for group in turns.take]
@@ -338,7 +344,13 @@ def _move_on(
         size = marks.enough + 2 * served if name in turns.stops else max(marks.window, 2 * served)
         marks.sizes[name] = min(size, WIDER * marks.window)
         if name not in turns.stops and (served or end > part.place):  # the scan rests after a round with no start
-            soonest = min(soonest, 0.0 if served >= marks.enough else marks.scan_pause)
+            pause = max(marks.scan_pause, CLOSED_SCAN_PAUSE * closed.issuperset(part.gates))
+            soonest = min(soonest, 0.0 if served >= marks.enough else pause)
     if long:
         marks.started = _latest(marks.started, taken)
+    return _by(turns, soonest)
+
+
+def _by(turns: Turns, soonest: float) -> Turns:
+    """Plans the next look in these seconds at the latest."""
     return turns._replace(wait=min(turns.wait, soonest), soonest=soonest) if soonest < turns.soonest else turns
