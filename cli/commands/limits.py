@@ -74,7 +74,8 @@ def set_(name: Name, client: Client, tz: str | None, calendar: str | None, **rul
     hours = {which: cron(texts, **days) for which in ("open", "closed") if (texts := rules.pop(which))}
     if days and not hours:
         raise UsageError(f"--{min(days)} belongs to opening hours: give --open or --closed, too")
-    client.set_limit(name, **rules | hours)
+    rules.update(hours)
+    client.set_limit(name, **rules)
     _report(client, name)
 
 

@@ -89,11 +89,11 @@ def picture(view: StatusView, rates: Rates | None = None, width: int = WIDTH, he
 
 
 def _head(view: StatusView) -> Text:
-    state = Text("schedules are overdue", "bold red") if view.overdue else Text("healthy", "green")
+    state = Text(view.standstill, "bold yellow") if view.standstill else Text("healthy", "green")
+    if view.overdue:
+        state = Text("schedules are overdue", "bold red")
     if view.any_late:
         state = Text("runs are late", "bold red")
-    if state.plain == "healthy" and view.standstill:
-        state = Text(view.standstill, "bold yellow")
     if view.degraded:
         state = Text("degraded: " + ", ".join(view.degraded), "bold red")
     owned = f"schedulers cover {view.partitions['owned'] / PARTITIONS:.0%} of jobs"

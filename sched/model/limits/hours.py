@@ -37,7 +37,9 @@ def closure_of(limit: StoredLimit, now: datetime) -> Closure | None:
         until = closed_until(opens, closes, now)
     except UsageError as error:
         return Closure(None, str(error))
-    return Closure(None, "its hours leave no minute open") if until == NEVER else until and Closure(until)
+    if until == NEVER:
+        return Closure(None, "its hours leave no minute open")
+    return None if until is None else Closure(until)
 
 
 def closure_fields(closure: Closure | None) -> dict[str, Any]:
