@@ -81,6 +81,7 @@ class Bookmarks:
     urgent: dict[int, str] = field(default_factory=lambda: dict.fromkeys(PRIORITIES, ""))
     """For each priority, the gates after which the next look reads its groups."""
     starts: Starts = field(default_factory=dict)
+    openings: Openings = field(default_factory=Openings)
     queues: SharedQueues = field(default_factory=SharedQueues)
     chance: Chance = CHANCE
 
