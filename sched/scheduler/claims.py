@@ -113,6 +113,9 @@ def _claim_with_room(store: LaneStore, me: SchedulerState, limit: int) -> Steps[
 
     It does not poll. A poll updates the scheduler's row in `member`, which a change of limits locks, too.
     """
+    if time.monotonic() >= me.urgent_at:
+        me.urgent.found = bool(me.urgent.crowded or (yield from due_lanes(store)))
+        me.urgent.at = 0.0 if me.urgent.found else time.monotonic() + pacing.URGENT_SECONDS
     rooms = yield from free_room(store, me.held.limits, (yield from store.lock_turns()))
     roomy = {name: room for name, room in rooms.items() if room >= min(limit, 2 * me.held.claimed)}
     if not roomy:
@@ -231,11 +234,11 @@ def _take_urgent(store: LaneStore, me: SchedulerState, most: int) -> Steps[int]:
     crowded = {lane.queue for lane in due["jobs"]}
     for queue in {*me.urgent.crowded} - crowded:  # claims may have passed a job that has come since the look
         me.seek(me.due, None, queue)
-    me.urgent.crowded, me.urgent.ticks = crowded, shares(due["ticks"], most)
+    me.urgent.crowded, me.urgent.ticks, me.urgent.found = crowded, shares(due["ticks"], most), False
     pause = pacing.CROWDED_SECONDS if any(due.values()) else pacing.URGENT_SECONDS
-    me.urgent.at = (
-        0.0 if moved >= most else began + max(pause, (time.monotonic() - began) / pacing.COLD_SHARE * (not moved))
-    )
+    if not moved:  # with thousands of lanes, looks that find nothing must not slow the other claims
+        pause = max(pause, (time.monotonic() - began) / pacing.COLD_SHARE)
+    me.urgent.at = 0.0 if moved >= most else began + pause
     return moved
 
 

@@ -220,6 +220,8 @@ class Urgent:
     ticks: Rooms = field(default_factory=dict)
     """The lanes in which the last look has found due schedules."""
     any_closed: bool = False
+    found: bool = False
+    """Whether a claim under the lock of limits has seen urgent jobs, which the next claim has to take."""
 
 
 @dataclass
@@ -361,11 +363,8 @@ class SchedulerState:
     def may_find_room(self) -> bool:
         """Whether the next claim is likely to take jobs with limits that have room, and has nothing else to do."""
         free = self.load.awake and self.polls.asleep is False and not (self.ready.sought or self.any_note)
-        return (
-            free
-            and bool(self.held.limits)
-            and self.held.tight_until <= time.monotonic() < min(self.polls.next_at, self.urgent_at)
-        )
+        free = free and not self.urgent.found
+        return free and bool(self.held.limits) and self.held.tight_until <= time.monotonic() < self.polls.next_at
 
     @property
     def leads(self) -> bool:
