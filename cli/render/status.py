@@ -16,7 +16,7 @@ from rota.sched.model.expect import overdue_text
 from rota.sched.model.late import late_text
 from rota.sched.model.limits import ALL_QUEUES, key_text
 from rota.sched.model.order import behind_text, stuck_text
-from rota.sched.store.common import late_runs
+from rota.sched.store.common import late_lists
 from rota.sched.store.common.overdue import LISTED
 lazy from rota.sched.store.status import StatusView
 
@@ -138,7 +138,7 @@ def _troubles(view: StatusView, width: int) -> Iterable[Text]:
         text = f"late    {short(each['job_id'])}   {each['handler']} on {each['queue']} {late_text(each)}"
         yield Text(cut(text, width), "yellow" if each["ended"] else "red")
     if (more := len(view.late) - SHOWN) > 0:
-        plus = "+" * (len(view.late) == late_runs.LISTED)
+        plus = "+" * (len(view.late) == late_lists.LISTED)
         yield Text(f"        and {more}{plus} more late runs: see `rota status --json`", "yellow")
     for each in view.overdue[:SHOWN]:
         paused = " (paused)" if each["paused"] else ""

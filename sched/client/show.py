@@ -20,7 +20,7 @@ from rota.sched.model.needs import UNKNOWN
 from rota.sched.model.on_cancel import OUTCOMES, clean_up_id
 from rota.sched.store.common.children import family
 from rota.sched.store.common.job_calendars import with_calendars
-from rota.sched.store.common.late_runs import late_among
+from rota.sched.store.common.late_lists import late_among
 from rota.sched.store.common.order import place_in_line
 from rota.sched.store.common.steps import shown
 from rota.sched.store.transaction import Steps, transaction

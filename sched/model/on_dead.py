@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, Protocol
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import new_job_id
@@ -18,7 +18,6 @@ from rota.sched.model.attempts import LOG
 from rota.sched.model.job import NewJob
 from rota.sched.model.policy import MOST_URGENT, Policy
 from rota.sched.timing.schedule import Once
-lazy from rota.sched.model.late import Found
 lazy from rota.sched.model.names import Announced
 lazy from rota.sched.model.run import Run
 
@@ -134,7 +133,12 @@ def report(run: Run, to: Mapping[str, Any], fields: Mapping[str, Any], own: Poli
     return NewJob(new_job_id(), to["queue"], to["handler"], args, Once(), "", run.tenant, policy=own)
 
 
-def policy_of(run: Run | Found) -> dict[str, Any]:
+class _WithPolicy(Protocol):
+    @property
+    def policy(self) -> str | None: ...
+
+
+def policy_of(run: _WithPolicy) -> dict[str, Any]:
     """A run's stored policy. Empty if someone has damaged it, because such a run can still be cancelled."""
     with suppress(ValueError, RecursionError):
         if isinstance(policy := json.loads(run.policy or "{}"), dict):

@@ -89,7 +89,7 @@ def _views(store: Store, found: Sequence[Found]) -> Steps[dict[str, JobView]]:
         for row in (yield from store.rows(kind, ended if kind == "history" else which)):
             job = row.get("job_id") or row["id"]
             if (run := f"{job}@{row['scheduled_for']}") in wanted and run not in views and row["args"] != LEFT_OUT:
-                lists = ([row] * (kind == each) for each in kinds[1:])
-                views[run] = JobView(job, row if kind == "job" else None, *lists)
+                runs, dead, history = ([row] * (kind == each) for each in kinds[1:])
+                views[run] = JobView(job, row if kind == "job" else None, runs, dead, history)
     yield from add_waits(store, [run for view in views.values() for run in view.runs])
     return views

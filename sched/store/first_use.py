@@ -19,7 +19,7 @@ DEFERRED = (
     ),
     *(
         f"store.common.{name}"
-        for name in ("calendars", "sweep_calendars", "tenant_store", "upsert", "watches", "late_runs")
+        for name in ("calendars", "sweep_calendars", "tenant_store", "upsert", "watches", "late_lists")
     ),
     *(f"store.common.limits.{name}" for name in ("declarations", "find_turns", "pauses")),
     "timing.hours",

@@ -12,8 +12,9 @@ from typing import Any, NamedTuple
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import IdRange
 from rota.sched.model.job import JobRef, NewJob
-from rota.sched.model.policy import stored_field, to_columns
+from rota.sched.model.policy import Policy, stored_field, to_columns
 from rota.sched.store.common.start_signals import receipt
+from rota.sched.store.common.watches import watch_again
 from rota.sched.timing.schedule import Once
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Steps
@@ -53,6 +54,8 @@ def with_deadline(store: Store, job: NewJob, *, repeated: bool) -> Steps[NewJob 
     if (yield from store.edges_to([former])):
         return job  # its parent or waiter would otherwise get the result for other arguments
     yield from store.rewrite(former, waiting.tick, job.args, to_columns(job.policy.to_json())["policy"])
+    old, tick = Policy(deadline=stored_field(waiting.policy, "deadline")), waiting.tick or waiting.since
+    yield from watch_again(store, former, old, job.policy, datetime.fromisoformat(tick), now)
     yield from store.reserve_keys([own])
     yield from store.write_key(own._replace(id=former))
     return JobRef(former, duplicate=False)

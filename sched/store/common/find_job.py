@@ -19,7 +19,7 @@ from rota.sched.store.common.limits.admission import add_causes
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, Row
 lazy from rota.sched.model.access import Sender
-lazy from rota.sched.store.common.late_runs import late_among
+lazy from rota.sched.store.common.late_lists import late_among
 lazy from rota.sched.store.protocol import Store
 
 NAMED_TENANTS = 5

@@ -8,8 +8,7 @@
 import json
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
-from datetime import datetime
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.durations import rfc3339, shifted
@@ -17,25 +16,22 @@ from rota.sched.model.deadlines import UNCLAIMED, Late, Seen, Times, Verdict, Wa
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.late import Found
 from rota.sched.store.common.calendars import read_calendars
+from rota.sched.store.common.late_lists import plain
 from rota.sched.store.common.submit import all_or_none, in_batches
 from rota.sched.store.common.watches import insert_rows
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.values import Event
-from rota.sched.store.views import Filter, Row
+from rota.sched.store.views import Filter
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.store.protocol import Store
 
 BATCH = 500
-"""The most watches that one transaction checks, and the most rows of `late` that one deletes."""
+"""The most watches that one transaction checks."""
 REPORTS = 100
 """The most late runs that one transaction reports."""
 COMMIT_SECONDS = 10.0
 """For this long after its deadline, a check waits for a locked run, whose success may be about to commit."""
-LISTED, SEARCHED, SHOWN_SECONDS = 100, 1000, 3600.0
-"""The status lists LISTED of the latest SEARCHED late runs. One that has ended stays for SHOWN_SECONDS after its report."""
 AT_ONCE = "0001-01-01T00:00:00.000000Z"
-
-_SHOWN = ("job_id", "scheduled_for", "deadline_at", "reported_at", "handler", "queue", "tenant", "ticks", "reason")
 
 
 class Report(NamedTuple):
@@ -47,20 +43,12 @@ class Report(NamedTuple):
     alert: NewJob | None
 
 
-def _plain(row: Sequence[Any]) -> list[Any]:
-    """A row with its times and ids as text, which Postgres does not return."""
-    return [
-        rfc3339(each) if isinstance(each, datetime) else each if isinstance(each, int | None) else str(each)
-        for each in row
-    ]
-
-
 @transaction(pinned=True, reads=True)
 def next_check(store: Store) -> Steps[str | None]:
     """When there is next something to find or to report. None if never."""
     p = store.prefix
     sql = f"select (select min(due_at) from {p}watch), (select 1 from {p}late where reported_at is null limit 1)"
-    due, unreported = _plain((yield store.query(sql))[0])
+    due, unreported = plain((yield store.query(sql))[0])
     return AT_ONCE if unreported else due
 
 
@@ -74,7 +62,7 @@ def find_late(store: Store) -> Steps[bool]:
     sql = (
         f"select {', '.join(Watch._fields)} from {store.prefix}watch where due_at <= :now order by due_at limit {BATCH}"
     )
-    watches = [Watch(*_plain(row)) for row in (yield store.query(sql + store.skipping_locked(), now=now))]
+    watches = [Watch(*plain(row)) for row in (yield store.query(sql + store.skipping_locked(), now=now))]
     if not watches:
         return False
     rows = yield from _seen(store, watches)
@@ -108,7 +96,7 @@ def _seen(store: Store, watches: Sequence[Watch]) -> Steps[dict[Watch, list[Seen
         by_hour[low[:13]].append(job_id)
     for jobs in by_hour.values():
         for row in (yield store.query(" union all ".join(parts), jobs=jobs, low=min(lows[each] for each in jobs))):
-            found[str(row[0])].append(Seen(*_plain(row)))
+            found[str(row[0])].append(Seen(*plain(row)))
     return {each: found[each.job_id] for each in watches}
 
 
@@ -138,7 +126,7 @@ def _settled(store: Store, verdicts: Mapping[Watch, Verdict], now: str) -> Steps
     running = yield from store.rows("run", Filter(jobs=jobs, state="running", limit=None))
     cancelled = {(run["job_id"], run["scheduled_for"]) for run in running if run["cancel_reason"]}
     sql = f"select job_id, scheduled_for from {store.prefix}run where job_id in :jobs and state = 'running'"
-    free = {(*_plain(row),) for row in (yield store.query(sql + store.skipping_locked(shared=True), jobs=jobs))}
+    free = {(*plain(row),) for row in (yield store.query(sql + store.skipping_locked(shared=True), jobs=jobs))}
 
     def is_unsure(each: Late) -> bool:
         return (
@@ -160,7 +148,7 @@ def _add_late(store: Store, verdicts: Mapping[Watch, Verdict], now: str) -> Step
     sql = f"select job_id, scheduled_for, reported_at from {store.prefix}late where job_id in :jobs and scheduled_for >= :low and not overdue"
     jobs, low = sorted({watch.job_id for watch, _ in found}), min(each.tick for _, each in found)
     told: dict[tuple[str, str], str] = {}
-    for job_id, tick, at in map(_plain, (yield store.query(sql, jobs=jobs, low=low))):
+    for job_id, tick, at in map(plain, (yield store.query(sql, jobs=jobs, low=low))):
         told[job_id, tick] = max(at or now, told.get((job_id, tick), ""))
     rows = []
     for watch, (seen, tick, deadline, ticks) in found:
@@ -206,7 +194,7 @@ def unreported(store: Store) -> Steps[list[Found]]:
     """A batch to report. Of many, it picks some at random, so that schedulers share the work."""
     sql = f"select {', '.join(Found._fields)} from {store.prefix}late where reported_at is null limit {5 * REPORTS}"
     rows = yield store.query(sql)
-    return [Found(*_plain(row)) for row in (CHANCE.sample(rows, REPORTS) if len(rows) > REPORTS else rows)]
+    return [Found(*plain(row)) for row in (CHANCE.sample(rows, REPORTS) if len(rows) > REPORTS else rows)]
 
 
 @transaction(pinned=True, reads=True)
@@ -245,61 +233,3 @@ def _event(each: Report, number: int) -> Event:
     run = each.found
     own = (run.job_id, run.scheduled_for, each.name, run.queue, run.handler, run.tenant)
     return Event(number, "run.late", "", *own, None, each.reason[:2000])
-
-
-# Reading and deleting.
-
-
-def _is_open(store: Store) -> str:
-    """SQL for whether the late tick `l` has yet to become a run, is alive, or is dead."""
-    p, same = store.prefix, "r.job_id = l.job_id and r.scheduled_for = l.scheduled_for"
-    places = [f"{p}run r where {same} and (r.ended_at is null or r.state = 'dead')"]
-    places = [f"{p}{table} r where {same}" for table in ("run", "dead")] if store.ends_apart else places
-    places.append(f"{p}job j where j.id = l.job_id and j.scheduled_for <= l.scheduled_for")
-    return f"({' or '.join(f'(select 1 from {each}) is not null' for each in places)})"
-
-
-def _shown(row: Sequence[Any]) -> Row:
-    return dict(zip((name.replace("deadline_at", "deadline") for name in _SHOWN), _plain(row), strict=False))
-
-
-def late_now(store: Store, now: str) -> Steps[list[Row]]:
-    """The field `late` of the status."""
-    latest = f"select * from {store.prefix}late where reported_at is not null and not overdue order by reported_at desc limit {SEARCHED}"
-    rows = yield store.query(
-        f"select * from (select {', '.join(_SHOWN)}, {_is_open(store)} as is_open from ({latest}) l) x "
-        f"where coalesce(ticks, 1) > 0 and (is_open or reported_at > :since) order by is_open desc, reported_at desc, job_id limit {LISTED}",
-        since=shifted(now, -SHOWN_SECONDS),
-    )
-    return [_shown(row) | {"ended": not row[-1]} for row in rows]
-
-
-@transaction(pinned=True, reads=True)
-def late_among(store: Store, runs: Sequence[tuple[str, str]]) -> Steps[list[Row]]:
-    """The reports of these runs, which are pairs of a job and a tick. The latest comes last."""
-    jobs, ticks = zip(*runs, strict=True)
-    rows = yield store.query(
-        f"select {', '.join(_SHOWN)} from {store.prefix}late where job_id in :jobs and scheduled_for between :first and :last "
-        "and not overdue order by deadline_at",
-        jobs=sorted({*jobs}),
-        first=min(ticks),
-        last=max(ticks),
-    )
-    wanted = {*runs}
-    return [row for row in map(_shown, rows) if (row["job_id"], row["scheduled_for"]) in wanted]
-
-
-@transaction(pinned=True)
-def forget_late(store: Store, keep: float) -> Steps[bool]:
-    """Deletes a batch of the rows that are older than history. Returns whether more may be left.
-
-    A tenant's row stays as long as its alert, which an erase finds through it.
-    """
-    p, before = store.prefix, shifted(rfc3339((yield from store.clock())), -keep - 86_400)
-    places = [f"{p}job a where a.id = l.id"]
-    places += [f"{p}{table} a where a.job_id = l.id" for table in ("run", *("dead", "history") * store.ends_apart)]
-    no_alert = " and ".join(f"(select 1 from {each} limit 1) is null" for each in places)
-    sql = f"select id from {p}late l where reported_at < :before and not {_is_open(store)} and (tenant is null or {no_alert}) limit {BATCH}"
-    if ids := [str(each) for (each,) in (yield store.query(sql, before=before))]:
-        yield store.query(f"delete from {p}late where id in :ids", ids=ids)
-    return len(ids) == BATCH

@@ -59,8 +59,8 @@ def watch_again(store: Store, job_id: str, old: Policy, new: Policy, tick: datet
         yield store.query(f"update {watch} set since = :now where job_id = :job and extra = ''", **job)
     yield store.query(
         f"insert into {watch} (job_id, extra, policy, due_at, since, low_at) "
-        f"select id, '', :policy, :now, :now, :low from {store.prefix}job where id = :job "
-        f"and not exists (select 1 from {watch} w where w.job_id = :job and w.extra = '')",
+        f"select :job, '', :policy, :now, :now, :low from {store.prefix}store "
+        f"where not exists (select 1 from {watch} w where w.job_id = :job and w.extra = '')",
         **values,
     )
 

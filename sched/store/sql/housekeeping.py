@@ -7,7 +7,7 @@ from typing import Any
 import sqlalchemy as sa
 from rota.sched.base.durations import count_text, shifted
 from rota.sched.model.job import HISTORY_SECONDS, KEY_RECHECK_SECONDS
-from rota.sched.store.common.late_runs import forget_late
+from rota.sched.store.common.late_lists import forget_late
 from rota.sched.store.common.limits.pauses import forget_pause_of_all
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
 from rota.sched.store.common.sweep_calendars import sweep_all

@@ -19,7 +19,7 @@ from rota.sched.model.policy import from_columns
 from rota.sched.model.states import OUTCOMES, STATES, is_idle, is_pending, states_that
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check, read_only_check
 from rota.sched.store.common.find_job import find_job
-from rota.sched.store.common.late_runs import late_now
+from rota.sched.store.common.late_lists import late_now
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.limits.find_turns import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines

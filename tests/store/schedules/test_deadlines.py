@@ -11,7 +11,8 @@ from rota.sched.base.sizes import LARGE
 from rota.sched.model.attempts import End
 from rota.sched.model.names import HandlerRow
 from rota.sched.scheduler import alerts
-from rota.sched.store.common.late_runs import forget_late, next_check
+from rota.sched.store.common.late_lists import forget_late
+from rota.sched.store.common.late_runs import next_check
 
 from tests.store.stores import on, on_every_store
 
@@ -108,6 +109,16 @@ def test_a_schedule_has_one_alert_for_its_missed_ticks_and_one_for_an_extra_run(
     client.update(job, deadline=SOON)
     extra = client.trigger(job).key
     assert [each["scheduled_for"] for each in check(place) if each != alert] == [extra.scheduled_for]
+
+
+@on_every_store
+def test_a_job_that_takes_over_the_arguments_of_a_later_submit_takes_its_deadline(place, client):
+    how = {"key": "sync", "on_conflict": "replace", "max_delay": SOON}
+    job = client.submit(PAY, **how).id
+    place.house.claim(place.house.join())
+    time.sleep(2 * SOON)
+    assert client.submit(PAY, deadline=SOON, **how).id == job
+    assert [each["job_id"] for each in check(place)] == [job]
 
 
 @on_every_store

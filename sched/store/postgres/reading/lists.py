@@ -17,7 +17,7 @@ from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.states import STATES
 from rota.sched.model.waits import WAITING
 from rota.sched.store.common.find_job import find_job
-from rota.sched.store.common.late_runs import late_now
+from rota.sched.store.common.late_lists import late_now
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.limits.find_turns import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines

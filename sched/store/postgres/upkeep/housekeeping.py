@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.job import HISTORY_SECONDS
 from rota.sched.model.run import STEP_SECONDS
-from rota.sched.store.common.late_runs import forget_late
+from rota.sched.store.common.late_lists import forget_late
 from rota.sched.store.common.limits.pauses import forget_pause_of_all
 from rota.sched.store.common.overdue import find_overdue
 from rota.sched.store.common.sweep_calendars import sweep_all
