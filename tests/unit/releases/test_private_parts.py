@@ -63,10 +63,6 @@ OWN = {
     "_has_streamed",
     "_whole",
     "_with_connection",
-    "_defaults",
-    "_for_jobs",
-    "_job_defaults",
-    "_update",
 }
 """Rota's own names, which one of its modules uses on the objects of another."""
 SELF = {"self", "cls", "super()", "type(self)"}
