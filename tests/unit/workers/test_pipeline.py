@@ -43,7 +43,7 @@ class Bench:
         self.delivered = self.attempt.delivered
         self.publisher, self.consumer, self.stats = SilentPublisher(), RecordingConsumer(), Stats()
         self.submitted, self.abandoned = [], []
-        self.link = ScriptedLink(settle={} if settle is None else settle)
+        self.link = ScriptedLink(settle={} if settle is None else settle, earlier_runs=[])
         self.working = set()
         executor = SimpleNamespace(
             submit=self.submitted.extend,
@@ -273,7 +273,9 @@ async def test_a_drain_waits_for_a_begin_in_progress():
     bench = Bench()
     called, answer = asyncio.Event(), asyncio.Event()
 
-    async def run(_):
+    async def run(txn):
+        if txn[0] == "earlier_runs":
+            return []
         called.set()
         await answer.wait()
         return Begins([bench.attempt.run], {})
