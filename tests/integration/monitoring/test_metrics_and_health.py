@@ -45,9 +45,9 @@ def test_dashboard_and_alerts_use_only_metrics_that_exist(store_url, broker_url,
         following = fleet.until("a port", lambda: re.search(r"health are at http://[\d.]+:(\d+)", fleet.log_of(worker)))
         assert port < int(following[1]) < port + 100  # another test may have the very next one
         members = [f"http://127.0.0.1:{each}" for each in (port, following[1])]
-        fleet.until("all runs", lambda: 'outcome="succeeded"} 5' in read(f"{members[1]}/metrics")[1])
+        fleet.until("all runs", lambda: 'outcome="succeeded"} 50.0' in read(f"{members[1]}/metrics")[1])
         texts = [read(f"{each}/metrics")[1] for each in members]
-        assert 'rota_start_seconds_bucket{kind="worker",le="+Inf"} 5' in texts[1]
+        assert 'rota_start_seconds_bucket{kind="worker",le="+Inf"} 50.0' in texts[1]
         assert "rota_run_seconds_sum" in texts[1]
         fleet.until("readiness", lambda: {read(f"{each}/ready")[0] for each in members} == {200})
         with console_of(fleet) as console:

@@ -25,7 +25,7 @@ ERROR = json.dumps({"attempt": 1, "type": "TimeoutError", "message": "no answer"
 TRIGGERS = """
 select count(*) from pg_trigger t join pg_class c on c.oid = t.tgrelid
 where c.relname ~ '^(job|run|queue|history)'
-  and t.tgname not in ('keep_waiting', 'move_ties', 'awaited', 'leave_line', 'on_cancel', 'notify')
+  and t.tgname not in ('keep_waiting', 'move_ties', 'awaited', 'leave_line', 'on_cancel', 'notify', 'watched')
 """
 """Counts the triggers on the way of a run. It leaves out those for users' changes, cancels, jobs with ties, order keys or an AMQP user, and `wait`."""
 
