@@ -35,6 +35,7 @@ from rota.sched.scheduler.alerts import check_deadlines
 from rota.sched.scheduler.claims import scheduling_of, watermarks
 from rota.sched.scheduler.dead_letters import Collector
 from rota.sched.scheduler.dispatch import Bundler, Dispatcher
+from rota.sched.scheduler.handler_defaults import HandlerDefaults
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.scheduler.waiters import Waiters
 from rota.sched.store import open_store
@@ -89,6 +90,7 @@ class Scheduler:
         self._scheduling = scheduling_of(self._store)
         self._links = links = MemberLinks(self._store, "scheduler")
         self._link, self._command_link, self._house_link = map(links.link, ("claims", "commands", "housekeeping"))
+        self._defaults = HandlerDefaults(self._store, self._house_link)
         self.stats = Stats()
         if settings.metrics:
             collector = monitor.Collector(self.stats, "scheduler")
@@ -297,6 +299,7 @@ class Scheduler:
         work = self._store.keep_house(self._house_link, self._settings.history_keep, self._drop_queues)
         for line in await tolerant(log, "housekeeping", work) or ():
             log.info(line)
+        await tolerant(log, "housekeeping", self._defaults.check())
 
     async def _drop_queues(self, names: Sequence[str]) -> list[str]:
         """Deletes unused queues from the broker. Returns the queues that no longer exist, and all invalid names."""

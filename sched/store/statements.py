@@ -500,6 +500,9 @@ class Statements(Protocol):
     def skipping_locked(self, *, shared: bool = False) -> str:
         """The end of a select that locks its rows, and skips the locked ones. If `shared`, it need only skip rows that are being deleted."""
 
+    def policy_field(self, name: str) -> str:
+        """SQL for a field of the column `policy`, as a number or as JSON text. It is null if the field is missing."""
+
     def numbers(self, count: int) -> Steps[list[int]]:
         """The numbers for new events."""
 

@@ -6,9 +6,9 @@ They get the options that their handlers give to jobs, and their secrets are enc
 import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from typing import Protocol
 
 lazy from rota.sched.handlers.secret_places import sealed
-lazy from rota.sched.model.edits import Definition
 lazy from rota.sched.model.hosted_tasks import ENVELOPES
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.model.names import HandlerRow
@@ -21,6 +21,16 @@ _TEXT = re.compile(r'"[,\]}]')
 """Matches the end of a text that is a value in JSON, and not a key."""
 _OF_DJANGO = {"args", "kwargs", "task"}
 """The arguments of each task of `django.tasks`."""
+
+
+class Placed(Protocol):
+    """A new or stored job."""
+
+    @property
+    def handler(self) -> str: ...
+
+    @property
+    def queue(self) -> str: ...
 
 
 def unchecked(jobs: Sequence[NewJob]) -> list[NewJob]:
@@ -63,7 +73,7 @@ def announced(store: Store, handlers: Iterable[str]) -> Steps[dict[str, HandlerR
     return known
 
 
-def handler_of(job: NewJob | Definition, known: Mapping[str, HandlerRow]) -> HandlerRow | None:
+def handler_of(job: Placed, known: Mapping[str, HandlerRow]) -> HandlerRow | None:
     """If several apps have the handler's name, the job's queue decides."""
     if (first := known.get(job.handler)) is None:
         return None

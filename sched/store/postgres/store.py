@@ -508,6 +508,10 @@ class PostgresStore(Base):
     def skipping_locked(*, shared: bool = False) -> str:
         return f" for {'key share' if shared else 'update'} skip locked"
 
+    @staticmethod
+    def policy_field(name: str) -> str:
+        return f"cast(policy -> '{name}' as text)"
+
     hold_calendars = static(lambda: calendars.hold_calendars)
     write_calendar = static(lambda: calendars.write_calendar)
     used_calendars = static(lambda: calendars.used_calendars)

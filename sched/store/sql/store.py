@@ -514,6 +514,10 @@ class SqlStore(Base):
     def skipping_locked(self, *, shared: bool = False) -> str:  # noqa: ARG002 - this store replaces a row to change it
         return "" if self.dialect == "sqlite" else " for update skip locked"
 
+    @staticmethod
+    def policy_field(name: str) -> str:
+        return f"case when json_valid(policy) then json_extract(policy, '$.{name}') end"
+
     hold_calendars = static(lambda: calendars.hold_calendars)
     write_calendar = method(lambda: calendars.write_calendar)
     used_calendars = static(lambda: calendars.used_calendars)

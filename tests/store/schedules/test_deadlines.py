@@ -11,6 +11,8 @@ from rota.sched.base.sizes import LARGE
 from rota.sched.model.attempts import End
 from rota.sched.model.names import HandlerRow
 from rota.sched.scheduler import alerts
+from rota.sched.scheduler.handler_defaults import HandlerDefaults
+from rota.sched.store.common.handler_defaults import follow_handler
 from rota.sched.store.common.late_lists import forget_late
 from rota.sched.store.common.late_runs import next_check
 
@@ -159,3 +161,39 @@ def test_a_success_that_commits_after_the_deadline_is_punctual(place, client):
         assert check(place) == []
     assert check(place) == []
     assert place.house.run(next_check(place.store)) is None
+
+
+@on_every_store
+async def test_a_deploy_gives_stored_schedules_the_options_of_their_handler(place, client):
+    defaults = HandlerDefaults(place.store, place.store.async_link("test"))
+    plain, paused = (client.submit(PAY, every("1d"), name=name).id for name in ("plain", "paused"))
+    own, once = client.submit(PAY, every("1d"), deadline="5m", priority=2).id, client.submit(PAY).id
+    client.pause(paused)
+
+    async def deploy(**options):
+        place.house.run(place.store.announce([HandlerRow("pay", "shop", "mail", {}, options)], ["mail"]))
+        await defaults.check()
+        policies = [client.get(job).job["policy"] or {} for job in (plain, paused, own, once)]
+        return [(each.get("priority"), each.get("deadline")) for each in policies]
+
+    unchanged = [(2, 300), (None, None)]
+    try:
+        assert await deploy() == [(None, None)] * 2 + unchanged
+        assert await deploy(priority=5, deadline=3600.0) == [(5, 3600)] * 2 + unchanged
+        assert await deploy(deadline=60.0) == [(None, 60)] * 2 + unchanged
+        assert await deploy(deadline=60.0) == [(None, 60)] * 2 + unchanged
+        assert client.get(plain).job["version"] == 3
+        assert client.submit(PAY, every("1d"), name="plain").id == plain
+        assert await deploy() == [(None, None)] * 2 + unchanged
+    finally:
+        await defaults.link.close()
+
+
+@on_every_store
+def test_a_schedule_that_is_older_than_the_deadline_of_its_handler_is_reported(place, client):
+    job = client.submit(PAY, every(0.1)).id
+    options = {"deadline": SOON, "on_dead": {"own_late": {"handler": "page", "queue": "alerts", "parameter": "late"}}}
+    place.house.run(place.store.announce([HandlerRow("pay", "shop", "mail", {}, options)], ["mail"]))
+    assert place.house.run(follow_handler(place.store, job))
+    time.sleep(0.2)
+    assert {each["job_id"] for each in check(place)} == {job}
