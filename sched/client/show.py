@@ -62,8 +62,7 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
     if not steps:
         return view
     ticks = [run["scheduled_for"] for run in (*view.runs, *view.dead, *view.history)]
-    stored, signals = yield shown(store, view.id, ticks)
-    stored, parents = yield family(store, view.id, stored)
+    stored, signals, parents = yield _steps_and_parents(store, view.id, ticks)
     view = replace(view, runs=[*map(_with_progress, view.runs)], steps=stored, signals=signals, parents=parents)
     if runs := [(view.id, tick) for tick in (*ticks, *([view.job["scheduled_for"]] if view.job else ()))]:
         view = replace(view, late=(yield late_among(store, runs)))
@@ -78,6 +77,15 @@ def computable(store: Store, job: Row | None) -> Plan[Row | None]:
     if job and calendar_names(job):
         (job,) = yield transaction(reads=True)(with_calendars)(store, [job])
     return job
+
+
+@transaction(reads=True)
+def _steps_and_parents(
+    store: Store, job_id: str, ticks: Sequence[str]
+) -> Steps[tuple[list[Row], list[Row], list[Row]]]:
+    stored, signals = yield from shown(store, job_id, ticks)
+    stored, parents = yield from family(store, job_id, stored)
+    return stored, signals, parents
 
 
 @transaction(reads=True)

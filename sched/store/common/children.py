@@ -219,7 +219,6 @@ def rows_of(store: Store, kind: RowKind, ids: Sequence[str]) -> Steps[list[Row]]
     return found
 
 
-@transaction(reads=True)
 def family(store: Store, job_id: str, steps: Sequence[Row]) -> Steps[tuple[list[Row], list[Row]]]:
     """For a job's view, its steps with the `children` of each call, and the calls whose child it is."""
     shown = []
