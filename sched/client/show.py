@@ -83,7 +83,7 @@ def computable(store: Store, job: Row | None) -> Plan[Row | None]:
 def _steps_and_parents(
     store: Store, job_id: str, ticks: Sequence[str]
 ) -> Steps[tuple[list[Row], list[Row], list[Row]]]:
-    stored, signals = yield from shown(store, job_id, ticks)
+    stored, signals = yield from shown(store, job_id, ticks).steps()
     stored, parents = yield from family(store, job_id, stored)
     return stored, signals, parents
 

@@ -165,6 +165,7 @@ def send_signal(
     return Transaction("signal", steps, pinned=True, single=True)
 
 
+@transaction(reads=True)
 def shown(store: Store, job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], list[Row]]]:
     """The steps and the signals for a job's view. A call that has failed or was cancelled appears as a step."""
     found, signals = yield from store.latest_steps(job_id, ticks)
