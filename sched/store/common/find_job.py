@@ -193,7 +193,7 @@ def describe(store: Store, rows: Sequence[Row]) -> Steps[list[Row]]:
             job["at_resume"] = at_resume(whole, now)
     yield from add_recovered(store, found)
     runs = {(row["job_id"], row["scheduled_for"]): row for row in found if {"job_id", "scheduled_for"} <= row.keys()}
-    for late in (yield from late_among(store, [*runs]).steps()) if runs else ():
+    for late in (yield from late_among(store, [*runs]).steps()):
         runs[late["job_id"], late["scheduled_for"]]["late"] = late
     return found
 

@@ -53,6 +53,8 @@ def late_now(store: Store, now: str) -> Steps[list[Row]]:
 @transaction(pinned=True, reads=True)
 def late_among(store: Store, runs: Sequence[tuple[str, str]]) -> Steps[list[Row]]:
     """The reports of these runs, which are pairs of a job and a tick. The latest comes last."""
+    if not (runs := [run for run in runs if run[1]]):  # a row that was written by hand can lack a valid tick
+        return []
     jobs, ticks = zip(*runs, strict=True)
     rows = yield store.query(
         f"select {', '.join(_SHOWN)} from {store.prefix}late where job_id in :jobs and scheduled_for between :first and :last "

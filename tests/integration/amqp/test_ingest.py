@@ -275,7 +275,7 @@ HOSTILE = [
     ("job.submit", submit(), {"type": b"\xff"}),
     ("job.update", {"id": "nightly", "set": {"exclude": False}}, {}),
     ("job.update", {"id": "nightly", "set": {"tz": 5}}, {}),
-    ("job.update", {"id": "nightly", "set": {"cron": ["0 2 * * *"]}}, {}),
+    ("job.update", {"id": "nightly", "set": {"cron": [["0 2 * * *"]]}}, {}),
     ("job.update", {"id": "nightly", "set": {"retry": {"attempts": {}}}}, {}),
     ("job.cancel", {"id": "\ud800"}, {}),
     ("job.cancel", {"id": "nightly@0001-01-01T00:00:00+14:00"}, {}),
