@@ -91,6 +91,7 @@ def set_(name: Name, client: Client, base: str | None, weekend: str | None, **gi
 
     The change reaches all its schedules at once. Without --base and --weekend, the weekend is Saturday and Sunday.
     """
+    check_own_name(name)
     days = None if weekend is None else [] if weekend == "none" else weekend.replace(",", " ").split()
     closed, opened = _days(**given)
     if not (base or weekend or closed or opened):
