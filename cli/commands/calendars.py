@@ -95,7 +95,7 @@ def set_(name: Name, client: Client, base: str | None, weekend: str | None, **gi
     days = None if weekend is None else [] if weekend == "none" else weekend.replace(",", " ").split()
     closed, opened = _days(**given)
     if not (base or weekend or closed or opened):
-        raise UsageError("the calendar would be empty: give --base, --weekend, --closed, --open or --file")
+        raise UsageError(f"calendar {name!r} would be empty: give --base, --weekend, --closed, --open or --file")
     _store(client, Calendar(name, base=base, closed=closed, open=opened, weekend=days))
 
 
