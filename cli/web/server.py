@@ -22,12 +22,13 @@ import jinja2
 import uvicorn
 from rota.cli.actions import ACTIONS, command
 from rota.cli.web.access import Access, Guard, Prefix, own_path
-from rota.cli.web.actions import Work, Works, action_of, again, ask
+from rota.cli.web.actions import action_of, again, ask
 from rota.cli.web.connections import Desk
 from rota.cli.web.filters import offers
 from rota.cli.web.formats import FILTERS as WORDS
 from rota.cli.web.metrics import exposition
 from rota.cli.web.screens import SCREENS
+from rota.cli.web.works import Work, Works
 from rota.sched import watchdog
 from rota.sched.base.errors import NotFound, Refused, RotaError, Unreachable, UsageError
 from rota.sched.base.stalls import SILENT
