@@ -90,6 +90,8 @@ class ReadMethods(Base):
             queue, handler, tenant, order_key: only jobs with these values.
             job: only this job, by id, name or job key.
             arg: only jobs with these arguments, by name. They are compared as text, so "7" finds the number 7, too.
+            search: only jobs with this text in their name, handler or tenant, or in a value at any depth of their arguments.
+                Case does not matter. In arguments, a number must be whole: "1234" finds "ORD-1234", but not 12345.
             since, until: only jobs that were submitted in this period.
 
         Raises:

@@ -52,6 +52,7 @@ class Selection:
     handler: a short name, a full one (APP.HANDLER), or the name of another framework's task.
     job: an id, a name or an idempotency key.
     args: the values of arguments by name. They are compared as text, so "7" finds the number 7, too.
+    search: a part of the job's name, handler or tenant, or of a value in its arguments (`sched/model/text_search.py`).
     error: text within the reason or the errors of a run. Case does not matter.
     cause: the cause of a dead run's death, as `rota.sched.model.dead.cause_of` returns it.
     backfilled: whether a backfill has made the run.
@@ -69,6 +70,10 @@ class Selection:
     args: Annotated[
         Mapping[str, str] | None,
         About("NAME=VALUE", "Only with this argument. Can be repeated.", "customer_id=7", "pairs", keyword="arg"),
+    ] = None
+    search: Annotated[
+        str | None,
+        About("TEXT", "Only with this text in the name, handler, tenant or any argument's value, in any case.", "1234"),
     ] = None
     error: Annotated[
         str | None, About("TEXT", "Only runs with this text in their reason or errors.", "text", of="runs")
@@ -106,6 +111,7 @@ class JobKeywords(TypedDict, total=False):
     order_key: str | None
     job: str | None
     arg: Mapping[str, str | float | bool] | None
+    search: str | None
     since: datetime | None
     until: datetime | None
 

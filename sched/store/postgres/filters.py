@@ -5,6 +5,7 @@ from dataclasses import fields
 from typing import Any
 
 from rota.sched.model.filters import Selection, escaped
+from rota.sched.model.text_search import SEALED, in_value, part
 from rota.sched.store.postgres.causes import HAS_CAUSE
 from rota.sched.store.postgres.fragments import LAST_ACTIVE, OF_HANDLER
 
@@ -52,6 +53,15 @@ def mentions(errors: str = ERRORS) -> str:
     return f"({found} or %(escaped)s <> %(error)s::text and strpos(lower({errors}), lower(%(escaped)s)) > 0)"
 
 
+_NAME_OF_RUN = """coalesce(
+  (select n.name from rota.job n where n.id = job_id),
+  (select n.name from (select e.job_id as id, e.name from rota.ended_schedule e) n where n.id = job_id))"""
+_FOUND = """(handler ~ %(part)s or tenant ~ %(part)s or args::text ~ %(part_of_json)s and exists (
+  select from jsonb_path_query(args, 'strict $.**') v(value) where jsonb_typeof(v.value) in ('string', 'number')
+    and v.value #>> array[]::text[] ~ %(in_value)s and v.value #>> array[]::text[] !~ %(sealed)s) or {name} ~ %(part)s)"""
+"""The condition of the filter `search`. The test of the whole text is quick, and spares most rows the walk through their values."""
+
+
 def conditions(
     which: Selection, at: str, key: str = "job_id", errors: str = ERRORS, without: Collection[str] = ()
 ) -> list[str]:
@@ -66,6 +76,7 @@ def conditions(
         "order_key": "order_key = %(order_key)s",
         "job": f"{key} = %(job)s",
         "args": " and ".join(f"args ->> %(name_{n})s = %(value_{n})s" for n in range(len(which.args or ()))),
+        "search": _FOUND.format(name="name" if key == "id" else _NAME_OF_RUN),
         "cause": HAS_CAUSE,
         "error": mentions(errors),
         "backfilled": "(backfill is not null) = %(backfilled)s",
@@ -81,6 +92,13 @@ def parameters(which: Selection) -> dict[str, Any]:
     """The parameters of `conditions`."""
     values = {each.name: getattr(which, each.name) for each in fields(Selection) if each.name != "args"}
     values["escaped"] = which.error and escaped(which.error)
+    if text := which.search:
+        values |= {
+            "part": part(text),
+            "part_of_json": part(escaped(text)),
+            "in_value": in_value(text),
+            "sealed": SEALED,
+        }
     for n, (name, value) in enumerate((which.args or {}).items()):
         values |= {f"name_{n}": name, f"value_{n}": value}
     return values

@@ -170,7 +170,7 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
         text = sa.func.lower(sa.func.coalesce(c.reason, "") + " " + sa.func.coalesce(c.errors, ""))
         spellings = dict.fromkeys((which.error, escaped(which.error)))
         where.append(sa.or_(*(text.contains(each.lower(), autoescape=True) for each in spellings)))
-    in_sql = which.error is None and which.args is None and which.cause is None and which.awaits is None
+    in_sql = not any((which.error, which.args, which.cause, which.awaits, which.search))
     limit = which.limit if in_sql else None  # Python applies these filters, and then the limit
     keys = [c[name] for name in _PAGED[kind]]
     if which.page is not None:

@@ -17,6 +17,7 @@ from rota.sched.model.job import INHERITED
 from rota.sched.model.names import split_handler
 from rota.sched.model.on_dead import jobs_for
 from rota.sched.model.run import Run, expiry
+from rota.sched.model.text_search import in_args, in_names
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.pauses import run_target
 from rota.sched.store.sql import pauses
@@ -161,6 +162,19 @@ def passing(rows: Sequence[Any], which: Selection, *, job: bool = False, now: st
     for row in rows if which.awaits is None else (yield from awaiting(rows, which.awaits, now)):
         if passes(row, which, (yield from args_of(row, job=job)) if which.args else ""):
             found.append(row)  # noqa: PERF401 - a comprehension cannot yield
+    return found if which.search is None else (yield from _with_text(found, which.search, job=job))
+
+
+def _with_text(rows: Sequence[Any], text: str, *, job: bool) -> Steps[list[Any]]:
+    """The rows that match the filter `search`."""
+    names: dict[str, str] = {}
+    for key, name in () if job else ((t.job.c.id, t.job.c.name), (t.ended_schedule.c.job_id, t.ended_schedule.c.name)):
+        names.update((yield from in_portions(sa.select(key, name).where(key.in_(KEYS)), {row.job_id for row in rows})))
+    found = []
+    for row in rows:
+        named = in_names(text, row.name if job else names.get(row.job_id), row.handler, row.tenant)
+        if named or in_args(text, storable.loads((yield from args_of(row, job=job)))):
+            found.append(row)
     return found
 
 
