@@ -20,9 +20,10 @@ from rota.sched.model.backfill import Backfill, Backfilled
 from rota.sched.model.streams import Place
 from rota.sched.store.common.find_job import job_by_prefix
 from rota.sched.store.transaction import transaction
-from rota.sched.store.views import Filter, JobView, Row
+from rota.sched.store.views import Filter, JobView, Row, RowKind
 lazy from rota.sched.client.explain.reasons import Reason
 lazy from rota.sched.client.plans import Plan
+lazy from rota.sched.client.search import Count, Found, count, search
 lazy from rota.sched.model.trends import HandlerFigures
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.status import StatusView
@@ -63,6 +64,24 @@ class Reader(AsyncClient):
         prefix, at, tick = text.partition("@")
         job_id = yield job_by_prefix(self.store, prefix)
         return job_id and f"{job_id}{at}{tick}"
+
+    @request
+    def search_page(
+        self,
+        kind: RowKind,
+        which: Mapping[str, Any],
+        *,
+        state: str | None = None,
+        limit: int = 50,
+        after: str | None = None,
+    ) -> Plan[Found]:
+        """One page of a list, in a bounded time. `which` has the filters, as a client's keyword arguments."""
+        return (yield from search(self.store, kind, which, state=state, limit=limit, after=after))
+
+    @request
+    def count(self, kind: RowKind, which: Mapping[str, Any], *, state: str | None = None) -> Plan[Count]:
+        """The number of rows of a list or a lower bound, in a bounded time."""
+        return (yield from count(self.store, kind, which, state=state))
 
     @request
     def latest_values(self, run: Mapping[str, Any], most: int) -> Plan[tuple[list[Any], bool]]:

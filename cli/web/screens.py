@@ -1,9 +1,9 @@
 """Gathers what each screen shows. A screen reads a bounded part of the store, however many jobs and runs it has."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import Any, NamedTuple
+from typing import Any
 
 from rota.cli.actions import runs_of
 from rota.cli.render.load import calendars_of, forecast
@@ -15,24 +15,13 @@ from rota.cli.web.filters import filled, keywords, limit_of, searched
 from rota.cli.web.formats import code, described, duration, plain
 from rota.cli.web.job_screen import job
 from rota.cli.web.run_lists import runs, runs_form
+from rota.cli.web.screen import Screen
 from rota.cli.web.trends import handlers, queues
 from rota.sched.base.durations import count_text, seconds
 from rota.sched.model.dead import PORTION, has_cause
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS
 from rota.sched.model.waits import WAITING
 from rota.sched.store.views import RECENT, Row, RunRow
-
-
-class Screen(NamedTuple):
-    """A screen: its title, its template, and the function that gathers the template's values.
-
-    form: returns the values for the template's form alone. The page of an invalid filter shows that form.
-    """
-
-    title: str
-    template: str
-    gather: Callable[[Desk, Query], Awaitable[Context]]
-    form: Callable[[Query], Context] | None = None
 
 
 async def now(desk: Desk, _: Query) -> Context:
@@ -138,7 +127,7 @@ SCREENS = {
     "/queues": Screen("Queues", "queues.html", queues),
     "/load": Screen("Next 24 hours", "load.html", load, lambda _: {"names": JOB_FILTERS}),
     "/handlers": Screen("Handlers", "handlers.html", handlers, lambda _: {"known": ()}),
-    "/job": Screen("Job", "job.html", job),
-    "/members": Screen("Members", "members.html", members),
+    "/job": Screen("Job", "job.html", job, listed=False),
+    "/members": Screen("Members", "members.html", members, listed=False),
 }
 """The screens by their paths."""
