@@ -6,7 +6,7 @@ import re
 import socket
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from contextvars import copy_context
 from dataclasses import replace
@@ -253,8 +253,19 @@ def _with_full_ids(line: typer.Context, values: Mapping[str, Any], change: str |
     given = {str(each.name): values[str(each.name)] for each in named}
     targeted = any(each.param_type_name == "argument" or each.name == "members_of" for each in named)
     tenant = values.get("tenant") if targeted else None
-    found = {name: full(value) if isinstance(value, str) else [*map(full, value)] for name, value in given.items()}
+    found = {
+        name: full(value) if isinstance(value, str) else [*map(full, _listed(value))] for name, value in given.items()
+    }
     return found if tenant is None else {**found, "tenant": None}
+
+
+def _listed(words: Sequence[str]) -> Sequence[str]:
+    """The jobs that an argument names. `-` stands for the lines of stdin."""
+    if [*words] != ["-"]:
+        return words
+    if not (lines := [line for each in sys.stdin if (line := each.strip())]):
+        raise UsageError("the argument - reads jobs from stdin, which is empty: give one on each line")
+    return lines
 
 
 DEV_FOLDER, DEV_FILE = ".rota", "dev.db"

@@ -27,12 +27,14 @@ lazy from rota.sched.client.cancel import total_of
 lazy from rota.sched.client.cancel_order import in_cancel_order
 lazy from rota.sched.client.client import Client
 lazy from rota.sched.client.members import cancelling_families
+lazy from rota.sched.model.dead import PORTION
 lazy from rota.sched.model.edits import Cancel, Cancelled, PauseResult
 lazy from rota.sched.model.filters import RUN_FILTERS
 lazy from rota.sched.model.limits.gates import ALL_QUEUES
 lazy from rota.sched.model.limits.held import is_paused
 lazy from rota.sched.model.names import find_handler
 lazy from rota.sched.model.policy import positive
+lazy from rota.sched.store.common.changes.cancel_many import cancel_idle_named
 lazy from rota.sched.store.transaction import transaction
 
 IDS = {"ids": several("ID", "Jobs, by id, name or job key."), **REASON}
@@ -76,7 +78,9 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
     "rota cancel report-7 --members",
     "rota cancel --handler send_invoice --arg customer_id=7 --dry-run",
     options={
-        "ids": several("ID", "Jobs, by id, name or job key, or runs as JOB@TIME."),
+        "ids": several(
+            "ID", "Jobs, by id, name or job key, or runs as JOB@TIME. - reads them from stdin, one on each line."
+        ),
         **REASON,
         "future_only": flag("--future-only", "End schedules, and let their current runs go on."),
         "running": flag("--running", "Also ask running attempts to stop."),
@@ -111,14 +115,15 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
         return
 
     taken, families = set[str](), {}
-    ids = client.run(in_cancel_order(client.store, ids)) if len(ids) > 1 else ids
+    ids = client._do(in_cancel_order(client.store, ids)) if len(ids) > 1 else ids  # noqa: SLF001 - a plan without a method
     given = {name for name, value in which.items() if value is not None and (value is not False or name in RUN_FILTERS)}
+    change, idle = Cancel(client.name, which["reason"], running=which["running"]), dict[str, Cancelled]()
     if len(ids) > 1 and given - {"reason", "running"} == {"members"}:  # neither a dry run, nor filters to reject
-        change = Cancel(client.name, which["reason"], running=which["running"])
         families = client._do(cancelling_families(client.store, ids, change))  # noqa: SLF001 - a plan without a method
 
     def one(target: str) -> tuple[dict[str, Any], str]:
-        done = total_of(families.pop(target)) if target in families else client.cancel(target, **which)
+        done = total_of(families.pop(target)) if target in families else idle.pop(target, None)
+        done = done or client.cancel(target, **which)
         taken.update(done.targets, done.children, done.members)
         if done.nothing and taken and client.get(target).id in taken:
             return done.to_json(), "cancelled as a member of another named job"
@@ -131,7 +136,17 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
             return row | {"dry_run": True}, f"{words} (dry run: nothing has changed)"
         return row, words + (still_paused(client, target) if done.remaining else "")
 
-    _each(ids, one)
+    _each(_in_batches(client, ids, change, idle) if len(ids) > 1 and given <= {"reason", "running"} else ids, one)
+
+
+def _in_batches(client: Client, ids: list[str], change: Cancel, idle: dict[str, Cancelled]) -> Iterator[str]:
+    """Yields the ids in their order. Cancels the idle jobs and runs among them in batches, and puts their results into `idle`."""
+    at, size = 0, PORTION
+    while at < len(ids):
+        idle |= (done := client.run(cancel_idle_named(client.store, ids[at : at + size], change)))
+        taken = min(len(done) + 1, size)  # with the one that has ended the batch
+        yield from ids[at : at + taken]
+        at, size = at + taken, min(2 * len(done) + 1, PORTION)
 
 
 def _children(done: Cancelled) -> Iterator[str]:

@@ -2,14 +2,14 @@
 
 from typing import Any
 
-from rota.cli.actions import ACTIONS, Action, counted, subject_of
-from rota.cli.web.bulk import MOST, by_handler, named, of_dead, of_rows, redrivable
+from rota.cli.actions import ACTIONS, Action, subject_of
+from rota.cli.web.bulk import named, of_selection
 from rota.cli.web.edit_form import current
 from rota.cli.web.effects import effects, of_queue
-from rota.cli.web.formats import described, of_jobs
+from rota.cli.web.formats import described
 from rota.sched.base.errors import UsageError
-from rota.sched.client.members import dead_below
 lazy from rota.cli.web.connections import Context, Desk, Query
+lazy from rota.cli.web.selections import Selection
 
 
 def action_of(query: Query) -> Action:
@@ -23,8 +23,6 @@ def action_of(query: Query) -> Action:
 async def ask(desk: Desk, query: Query) -> Context:
     """The page of an action, which says what will happen. It also has the current values of a job that the user edits."""
     action = action_of(query)
-    if "rows" in query:
-        return _page(action, await of_rows(desk, action, query))
     fields = {name: query[name] for name in ("do", "id", *action.scope) if name in query}
     fields["subject"] = subject_of(fields)
     names = {each.name for each in action.inputs} - {"members", "future-only"}
@@ -41,13 +39,6 @@ async def ask(desk: Desk, query: Query) -> Context:
         fields |= await named(desk, action, rows) | await effects(desk, query, view, rows[0])
         names |= {"members"} if view.needs or any("children" in step for step in view.steps) else set()
         names |= {"future-only"} if view.job and view.job["schedule"] and "@" not in query["id"] else set()
-    elif "members-of" in fields:
-        dead = await desk.client._do(dead_below(desk.client.store, fields["members-of"]))  # noqa: SLF001 - a plan without a method
-        dead = await redrivable(desk, dead)
-        fields["subject"] = counted(len(dead), "dead member")
-        fields["handlers"] = by_handler((await of_jobs(desk.client, {"dead": dead[:MOST]} if dead else {})).values())
-    elif action.command in {"redrive", "discard"}:
-        fields |= await of_dead(desk, action, fields)
     elif queue := fields.get("queue"):
         fields["effects"] = of_queue(await desk.status(), queue)
     if action.command != "update":
@@ -59,6 +50,11 @@ async def ask(desk: Desk, query: Query) -> Context:
         fields["effects"] = f"{fields.get('effects', '')}\n{hidden}".strip()
     before = {f"was:{name}": value for name, value in values.items()}
     return _page(action, fields | values | before | {"version": version, "reason": ""})
+
+
+async def ask_for(desk: Desk, token: str, selection: Selection) -> Context:
+    """The page of an action on several jobs or runs."""
+    return _page(*await of_selection(desk, token, selection))
 
 
 def again(form: Query, error: str) -> Context:

@@ -3,6 +3,7 @@
     GET  /...     a screen (`screens.py`)
     GET  /do      asks before an action (`rota.cli.actions`)
     POST /do      carries it out, and returns to the page from which it came
+    GET  /counting   counts the rows of a large action, before it asks
     GET  /work    an action that takes longer
     GET  /metrics, /live, /ready   for Prometheus and supervisors
 
@@ -22,13 +23,14 @@ import jinja2
 import uvicorn
 from rota.cli.actions import ACTIONS, command
 from rota.cli.web.access import Access, Guard, Prefix, own_path
-from rota.cli.web.actions import action_of, again, ask
+from rota.cli.web.actions import action_of, again, ask, ask_for
+from rota.cli.web.bulk import is_bulk
 from rota.cli.web.connections import Desk
 from rota.cli.web.filters import offers
 from rota.cli.web.formats import FILTERS as WORDS
 from rota.cli.web.metrics import exposition
 from rota.cli.web.screens import SCREENS
-from rota.cli.web.works import Work, Works
+from rota.cli.web.works import PATIENCE, Work, Works
 from rota.sched import watchdog
 from rota.sched.base.errors import NotFound, Refused, RotaError, Unreachable, UsageError
 from rota.sched.base.stalls import SILENT
@@ -67,6 +69,7 @@ def console(settings: Settings, access: Access) -> Starlette:
     async def lifespan(app: Starlette) -> AsyncIterator[None]:
         with closing(store):
             yield
+            app.state.works.selections.close()
             await app.state.desk.close()
 
     app = Starlette(
@@ -74,6 +77,7 @@ def console(settings: Settings, access: Access) -> Starlette:
             *(Route(path, _screen) for path in SCREENS),
             Route("/do", _ask),
             Route("/do", _do, methods=["POST"]),
+            Route("/counting", _counting),
             Route("/work", _work),
             Route("/stop", _stop, methods=["POST"]),
             Route("/metrics", _metrics),
@@ -171,8 +175,16 @@ async def _ask(request: Request) -> Response:
 
 async def _confirm(request: Request, fields: Mapping[str, str], back: str) -> Response:
     """Asks before an action. If the action is not possible, shows why on the screen from which it came."""
+    desk, selections = request.app.state.desk, request.app.state.works.selections
     try:
-        context = await ask(request.app.state.desk, fields)
+        if token := fields.get("selection") or (is_bulk(fields) and selections.start(desk, fields)):
+            selection, reading = selections.get(token)
+            if not (await asyncio.wait([reading], timeout=PATIENCE))[0]:
+                return _redirect(request, f"/counting?{urlencode({'selection': token, 'back': back})}")
+            reading.result()
+            context = await ask_for(desk, token, selection)
+        else:
+            context = await ask(desk, fields)
     except (UsageError, Refused) as error:
         path, _, query = _local(back).partition("?")
         if not back or path not in SCREENS:
@@ -180,6 +192,14 @@ async def _confirm(request: Request, fields: Mapping[str, str], back: str) -> Re
         place = {"path": request.scope.get("root_path", "") + path, "query_string": query.encode()}
         return await _screen(Request({**request.scope, **place}), error)
     return await _question(request, context, back)
+
+
+async def _counting(request: Request) -> Response:
+    selection, reading = request.app.state.works.selections.get(request.query_params.get("selection", ""))
+    if reading.done():
+        return _redirect(request, f"/do?{request.url.query}")
+    back = _local(request.query_params.get("back", ""))
+    return await _render(request, "counting.html", title="Counting", command="", counted=len(selection), back=back)
 
 
 async def _question(request: Request, context: dict[str, Any], back: str, status: int = 200) -> Response:
@@ -218,6 +238,10 @@ def _follow(request: Request, token: str, back: str, *, done: bool) -> RedirectR
     place = f"{back}{mark}done={token}" if done else f"/work?{urlencode({'token': token, 'back': back})}"
     if done and _known(request, token).mistyped:
         place = f"/do?{urlencode({'again': token})}"
+    return _redirect(request, place)
+
+
+def _redirect(request: Request, place: str) -> RedirectResponse:
     return RedirectResponse(f"{request.scope.get('root_path', '')}{place}", 303)
 
 

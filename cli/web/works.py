@@ -5,11 +5,14 @@ import re
 import shlex
 import signal
 import time
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from subprocess import DEVNULL, PIPE
+from subprocess import PIPE
 
 from rota.cli.actions import invocation
+from rota.cli.web.bulk import optional_command
+from rota.cli.web.selections import Selection, Selections
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask_text
 
@@ -35,6 +38,7 @@ class Work:
     text: str = ""
     failed: bool = False
     done: bool = False
+    stopped: bool = False
     mistyped: bool = False
     """Whether the command has refused a value, so that the user should correct the form."""
 
@@ -50,28 +54,36 @@ class Work:
         """The time since its start, in seconds."""
         return time.monotonic() - self.started
 
-    async def run(self, store: str) -> None:
-        """Runs the command in the name of the user, and keeps what it prints."""
-        line, env = invocation(self.words, store, LOGNAME=re.sub(r"[^\w.@+-]", "_", self.user))
+    async def run(self, store: str, selection: Selection | None) -> None:
+        """Runs the command in the name of the user, and keeps what it prints.
+
+        selection: the rows that are too many for the form. The command reads them from stdin.
+        """
         try:
-            self.process = await asyncio.create_subprocess_exec(*line, env=env, stdin=DEVNULL, stdout=PIPE, stderr=PIPE)
-            self._keep(*await self.process.communicate(), self.process.returncode)
+            summary = f"Changed {{}} of {self.form.get('subject', 'these rows')}."
+            await self._run(store, self.words, summary, selection.targets if selection else ())
+            if (second := optional_command(self.form)) and not (self.mistyped or self.stopped):
+                await self._run(store, *second, selection.optional if selection else ())
         except (OSError, ValueError) as error:  # for example, the arguments are too long
             self.text, self.failed = f"the command cannot start: {error}", True
         self.done = True
 
-    def _keep(self, out: bytes, errors: bytes, code: int | None) -> None:
-        lines = (out + errors).decode(errors="replace").strip().splitlines()
-        self.failed, self.mistyped = code != 0, code == _USAGE
-        summary = []
-        if "targets" in self.form and not self.mistyped:
-            # The command prints a line for each job or run that it changes.
-            summary = [f"Changed {len(out.splitlines()):,} of {self.form.get('subject', 'these rows')}."]
-            lines = errors.decode(errors="replace").strip().splitlines()
-        self.text = "\n".join([*summary, *(line.removeprefix("rota: ") for line in lines[-SHOWN:])])
+    async def _run(self, store: str, words: list[str], summary: str, ids: Iterable[str]) -> None:
+        line, env = invocation(words, store, LOGNAME=re.sub(r"[^\w.@+-]", "_", self.user))
+        self.process = await asyncio.create_subprocess_exec(*line, env=env, stdin=PIPE, stdout=PIPE, stderr=PIPE)
+        out, errors = await self.process.communicate("\n".join(ids).encode())
+        self.failed, self.mistyped = self.failed or self.process.returncode != 0, self.process.returncode == _USAGE
+        told = [self.text] if self.text else []
+        if "targets" in self.form and not self.mistyped:  # the command prints a line for each row that it changes
+            told.append(summary.replace("{}", f"{len(out.splitlines()):,}", 1))
+            out = b""
+        said = (out + errors).decode(errors="replace").strip().splitlines()
+        told += [f"{len(said) - SHOWN:,} earlier lines are left out."] * (len(said) > SHOWN)
+        self.text = "\n".join([*told, *(line.removeprefix("rota: ") for line in said[-SHOWN:])])
 
     def stop(self) -> None:
         """Stops a long command after its current batch."""
+        self.stopped = True
         if self.process is not None and not self.done:
             with suppress(ProcessLookupError):
                 self.process.send_signal(signal.SIGINT)
@@ -82,6 +94,7 @@ class Works:
 
     def __init__(self, store: str) -> None:
         self._store = store
+        self.selections = Selections()
         self._works: dict[str, Work] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -95,15 +108,16 @@ class Works:
         form.
         """
         if known := self._works.get(token):
-            if known.words == words and not known.failed:
+            if known.words == words and known.form.get("also") == form.get("also") and not known.failed:
                 return known
             if not known.done:
                 raise UsageError(f"this page has started `{known.shown}`, which is still running: wait until it ends")
             del self._works[token]
+        selection = self.selections.get(form["selection"])[0] if "selection" in form else None
         work = self._works[token] = Work(words, user, form)
         for old in list(self._works)[:-KEPT]:
             del self._works[old]
-        task = asyncio.create_task(work.run(self._store))
+        task = asyncio.create_task(work.run(self._store, selection))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         await asyncio.wait([task], timeout=PATIENCE)

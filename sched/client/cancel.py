@@ -292,13 +292,17 @@ def _passes(row: Row, which: Filter) -> bool:
 
     Leaves out clean-ups unless the filter names them, or a cancel would select those that it has just caused.
     """
-    policy = row["policy"]  # Django's connections return it as text
-    is_clean_up = '"clean_up": true' in policy if isinstance(policy, str) else stored_field(policy, "clean_up")
-    if is_clean_up and which.handler is None and which.job is None:
+    if is_clean_up(row) and which.handler is None and which.job is None:
         return False
     if which.backfilled is not None and which.backfilled != bool(row.get("backfill")):
         return False
     return which.error is None or mentions(which.error, row.get("backfill"), row["errors"])
+
+
+def is_clean_up(row: Row) -> bool:
+    """Whether a job or live run is the `on_cancel` job of another."""
+    policy = row["policy"]  # Django's connections return it as text
+    return '"clean_up": true' in policy if isinstance(policy, str) else bool(stored_field(policy, "clean_up"))
 
 
 def total_of(done: Mapping[str, Cancelled]) -> Cancelled:

@@ -7,12 +7,17 @@ gives the next job of its order key the turn. So parents and waiters go first, a
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import batched
 
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import split_run
+from rota.sched.client.lists import full_id
+from rota.sched.model.dead import PORTION
 from rota.sched.store.common.find_job import find_job
-from rota.sched.store.common.needs.graph import above, top_down
+from rota.sched.store.common.needs.graph import ANY_NUMBER, above, parts_of, top_down
 from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.views import Filter
+lazy from rota.sched.client.plans import Plan
 lazy from rota.sched.model.order import Place
 lazy from rota.sched.store.protocol import Store
 
@@ -57,13 +62,38 @@ def dependents_of(store: Store, ids: Sequence[str]) -> Steps[Dependents]:
     return dependents
 
 
-@transaction(reads=True)
-def in_cancel_order(store: Store, targets: Sequence[str]) -> Steps[list[str]]:
+def in_cancel_order(store: Store, targets: Sequence[str]) -> Plan[list[str]]:
     """Sorts the names of jobs and runs. Unrelated ones keep their order, also if they name nothing."""
-    ids: dict[str, str] = {}
+    ids, dependents = dict[str, str](), Dependents()
+    for some in batched(targets, PORTION, strict=False):
+        ids |= (found := (yield _ids_of(store, some)))
+        dependents.extend((yield transaction(reads=True)(dependents_of)(store, [*{*found.values()}])))
+    jobs = dict.fromkeys(ids.get(target, target) for target in targets)
+    ranks = {job: n for n, job in enumerate(dependents.ordered(jobs))}
+    return sorted(targets, key=lambda target: ranks[ids.get(target) or target])
+
+
+@transaction(reads=True)
+def _ids_of(store: Store, targets: Sequence[str]) -> Steps[dict[str, str]]:
+    """The job id for each target that names a job. Two statements find all that have the full id of a live job."""
+    ids, full = {}, Filter(jobs=sorted({*filter(None, (full_id(each.partition("@")[0]) for each in targets))}), limit=1)
+    live = {row["id"] for row in (yield from store.rows("job", full))} if full.jobs else set()
+    live |= {row["job_id"] for row in (yield from store.rows("run", full))} if full.jobs else set()
     for target in targets:
         with suppress(NotFound, Refused, UsageError):
-            ids[target] = yield from find_job(store, split_run(target)[0])
-    jobs = dict.fromkeys(ids.get(target, target) for target in targets)
-    ranks = {job: n for n, job in enumerate((yield from dependents_of(store, [*{*ids.values()}])).ordered(jobs))}
-    return sorted(targets, key=lambda target: ranks[ids.get(target) or target])
+            job = split_run(target)[0]
+            ids[target] = job if job in live else (yield from find_job(store, job))
+    return ids
+
+
+@transaction(reads=True)
+def affected_by_cancel(store: Store, jobs: Sequence[str]) -> Steps[tuple[set[str], set[str]]]:
+    """The other jobs that end if these are cancelled: their own members and children, and the jobs that need them."""
+    owners = {*(yield from store.with_edges(jobs)), *(call.run.job_id for call in (yield from store.calls_of(jobs)))}
+    parts = set[str]()
+    for job in sorted(owners):
+        parts.update((yield from parts_of(store, job, ANY_NUMBER)))
+    edges = yield from above(store, jobs, until_regardless=True)
+    waiters = {edge.waiter for edge in edges if not edge.regardless}
+    calls = (yield from store.callers(sorted(waiters))) if waiters else []
+    return parts, waiters - {call.id for call in calls}

@@ -306,6 +306,14 @@ def dead_below(store: Store, target: str) -> Plan[list[str]]:
     return dead
 
 
+def dead_children_of(store: Store, parents: Sequence[str]) -> Plan[set[str]]:
+    """The dead children of these jobs, at all depths."""
+    found = set[str]()
+    for job in {owner for waiter, owner in (yield _with_members(store, parents)) if waiter != owner}:
+        found.update((yield from dead_below(store, job)))
+    return found
+
+
 def _below(store: Store, job: str) -> Plan[list[tuple[str, BatchMember]]]:
     """The members at all depths that have not succeeded, each with its waiter."""
     found, seen = [], {job}

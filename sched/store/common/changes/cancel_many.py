@@ -4,17 +4,21 @@ That holds for those that are *idle*: a run that is not running and has called n
 name, a run or members of its own. The transaction waits for no lock, so it can neither deadlock nor keep its jobs locked for long.
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import takewhile
 
+from rota.sched.base.ids import split_run
 from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.store.common.needs.graph import pass_on_end
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, Row, RowKind
 lazy from rota.sched.store.common.changes.statements import Target
 lazy from rota.sched.store.protocol import Store
+
+_BY_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(@.+)?")
 
 
 def target_of(row: Row) -> Target:
@@ -57,3 +61,15 @@ def cancel_idle_jobs(store: Store, ids: Sequence[str], change: Cancel) -> Steps[
     targets = [found[job][0] for job in takewhile(lambda job: len(found[job]) == 1, ids)]
     done = yield from cancel_idle(store, targets, every, change).steps()
     return {job: Cancelled(tick is None, int(tick is not None), 0, 0) for job, tick in done}
+
+
+@transaction()
+def cancel_idle_named(store: Store, names: Sequence[str], change: Cancel) -> Steps[dict[str, Cancelled]]:
+    """Cancels jobs and runs (JOB@TICK) in their order, up to the first that is not idle, or not named by a full id."""
+    targets: dict[Target, str] = {}
+    for name in names:
+        if not _BY_ID.fullmatch(name) or (target := split_run(name)) in targets:
+            break
+        targets[target] = name
+    done = (yield from cancel_idle(store, [*targets], Filter(limit=None), change).steps()) if targets else []
+    return {targets[job, tick]: Cancelled(tick is None, int(tick is not None), 0, 0) for job, tick in done}
