@@ -16,7 +16,7 @@ from rich.live import Live
 from rich.text import Text
 from rota.cli.options import options_for
 from rota.cli.render import output
-from rota.cli.top.panes import Top
+from rota.cli.top.top import Top
 from rota.sched.base.errors import RotaError, Unreachable, UsageError
 from rota.sched.base.masks import mask
 from rota.sched.client.client import Client

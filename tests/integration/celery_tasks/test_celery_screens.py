@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 import pytest
 from rota import App, Call, Client, NoRetry, after
 from rota.cli.main import app as command_line
-from rota.cli.top.panes import Top
+from rota.cli.top.top import Top
 from rota.testing import Sandbox
 from typer.testing import CliRunner
 

@@ -1,7 +1,7 @@
 """`rota top`: what keys do, on a real store."""
 
 from rota import Client, every
-from rota.cli.top.panes import Top
+from rota.cli.top.top import Top
 from rota.sched.model.job import Call
 
 

@@ -20,7 +20,7 @@ from rota import AsyncClient, Call, Client, NotFound, UsageError, every
 from rota.cli import actions, common
 from rota.cli.main import app
 from rota.cli.options import options_for
-from rota.cli.top.panes import Top
+from rota.cli.top.top import Top
 from rota.cli.web.access import Access
 from rota.cli.web.server import console
 from rota.sched.base.durations import rfc3339

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from rota import AsyncClient, Client, after, every
-from rota.cli.top.panes import Top
+from rota.cli.top.top import Top
 from rota.cli.web.access import Access
 from rota.cli.web.formats import plain
 from rota.cli.web.server import console

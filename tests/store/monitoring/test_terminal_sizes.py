@@ -7,8 +7,8 @@ from rota import Call, Client, every
 from rota.cli import common
 from rota.cli.main import app
 from rota.cli.render import output
-from rota.cli.top.panes import Top
 from rota.cli.top.terminal import Feed
+from rota.cli.top.top import Top
 from rota.sched.model.names import HandlerRow
 from typer.testing import CliRunner
 
