@@ -1,6 +1,6 @@
 """`rota load` prints how many runs the stored schedules will start in the coming days, and the busiest minutes."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
@@ -31,7 +31,8 @@ def show_load(rows: Iterable[Row], calendars: Calendars, jitter: float, days: in
     jitter: the jitter to try for all schedules, in seconds.
     cut: whether there are more schedules than `rows`.
     """
-    value, broken = forecast(rows, calendars, jitter, days)
+    broken: list[str] = []
+    value = forecast(planned_of(rows, calendars, broken), jitter, days)
     for line in broken:
         output.complain(line)
     about = "about " if value["sampled"] else ""
@@ -48,10 +49,8 @@ def show_load(rows: Iterable[Row], calendars: Calendars, jitter: float, days: in
     output.table(["SPIKE (UTC)", "FIRES", "WITH JITTER", "MAIN CAUSES"], cells, "no spikes")
 
 
-def forecast(rows: Iterable[Row], calendars: Calendars, jitter: float, days: int = 1) -> tuple[Row, list[str]]:
-    """The load of the days that begin with the next minute, ready for JSON, and the errors of invalid schedules."""
-    broken: list[str] = []
-    planned = list(_planned(rows, calendars, broken))
+def forecast(planned: Sequence[Planned], jitter: float, days: int = 1) -> Row:
+    """The load of the days that begin with the next minute, ready for JSON."""
     start = datetime.now(UTC).replace(second=0, microsecond=0) + timedelta(minutes=1)
     found = load(planned, start, jitter, days)
     highest = sorted((n for n, fires in enumerate(found.due) if fires), key=lambda n: -found.due[n])[:5]
@@ -68,20 +67,23 @@ def forecast(rows: Iterable[Row], calendars: Calendars, jitter: float, days: int
         "spikes": spikes,
         "per_minute": found.due,
         "per_minute_with_jitter": found.spread,
-    }, broken
+    }
 
 
-def _planned(rows: Iterable[Row], calendars: Calendars, broken: list[str]) -> Iterator[Planned]:
-    """Yields the schedules that are not paused. Adds the errors of invalid ones to `broken`."""
+def planned_of(rows: Iterable[Row], calendars: Calendars, broken: list[str]) -> list[Planned]:
+    """Returns the schedules that are not paused. Adds the errors of invalid ones to `broken`."""
+    planned, parsed = [], dict[str, Schedule]()  # many jobs share a timing, which is parsed only once
     for row in rows:
         if row["paused"] or row["queue_paused"]:
             continue
         try:
-            schedule = _schedule(row, calendars)
+            if (key := repr((row["schedule"], row["runs_left"]))) not in parsed:
+                parsed[key] = _schedule(row, calendars)
         except UsageError as error:
             broken.append(f"job {row['id']}: {error}")
         else:
-            yield Planned(row["id"], schedule, datetime.fromisoformat(row["scheduled_for"]))
+            planned.append(Planned(row["id"], parsed[key], datetime.fromisoformat(row["scheduled_for"])))
+    return planned
 
 
 def _schedule(row: Row, calendars: Calendars) -> Schedule:

@@ -9,6 +9,7 @@ from datetime import datetime
 from itertools import cycle
 from typing import Any, cast
 
+from rota.cli.web.forecasts import Forecasts
 from rota.sched.base.errors import RotaError
 from rota.sched.client import trends
 from rota.sched.client.backfill import backfilling
@@ -106,8 +107,8 @@ class Reader(AsyncClient):
 CONNECTIONS = 3
 FRESH = 1.0
 """Users share a cached status for up to this many seconds."""
-FORECAST = 60.0
-"""Users share a cached forecast of the next 24 hours for up to this many seconds. It changes little in that time."""
+STALE = 60.0
+"""Users share other answers for up to this many seconds."""
 PATIENCE = 10.0
 """The longest wait for the store, in seconds."""
 IDLE_SECONDS = 30.0
@@ -125,6 +126,7 @@ class Desk:
         self._reading: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._answers: defaultdict[str, dict[str, tuple[float, object]]] = defaultdict(dict)
         """The cache of `shared`, by name and key. Each answer comes with the time when it expires."""
+        self.forecasts = Forecasts(lambda: self.client)
 
     @property
     def client(self) -> Reader:
@@ -155,18 +157,19 @@ class Desk:
     async def shared[T](self, name: str, read: Callable[[], Awaitable[T]], key: str = "", seconds: float = 0.0) -> T:
         """Returns the result of `read`, which is cached for all users for `seconds`.
 
-        By default, it is cached for 20 times as long as the read took, but between FRESH and FORECAST seconds. Only one
+        By default, it is cached for 20 times as long as the read took, but between FRESH and STALE seconds. Only one
         read runs at a time for each name. The cache keeps the latest keys of each name.
         """
         async with self._reading[name]:
             until, found = self._answers[name].get(key, (0.0, None))
             if (began := time.monotonic()) >= until:
                 found, now = await read(), time.monotonic()
-                until = now + seconds if seconds else began + min(FORECAST, max(FRESH, 20 * (now - began)))
+                until = now + seconds if seconds else began + min(STALE, max(FRESH, 20 * (now - began)))
                 self._answers[name] = dict([*self._answers[name].items()][-20:]) | {key: (until, found)}
             return cast("T", found)
 
     async def close(self) -> None:
+        await self.forecasts.close()
         if self._closing is not None:
             self._closing.cancel()
         for client in self._clients:

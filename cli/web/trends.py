@@ -9,8 +9,9 @@ from markupsafe import Markup
 from rota.cli.render import output
 from rota.cli.render.trends import changes_text, failed_text, of_handler, rate_text
 from rota.cli.web.charts import Bar, bars
-from rota.cli.web.filters import filled, limit_of
+from rota.cli.web.filters import filled
 from rota.cli.web.formats import duration
+from rota.cli.web.paging import slice_of
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import UsageError
 from rota.sched.client.trends import minute_of
@@ -25,9 +26,10 @@ CHARTS = 24
 
 async def handlers(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
     """Compares each handler's last hour with its last day. Handlers whose figures have changed come first."""
-    wanted, limit = filled(query, ["handler"]).get("handler"), limit_of(query)
+    wanted = filled(query, ["handler"]).get("handler")
     found, status = await desk.shared("handlers", desk.client.figures), await desk.status()
     rows = of_handler(found, wanted)
+    page = slice_of(rows, query)
     apps = len({row["app"] for row in found})
 
     def name(row: HandlerFigures) -> str:
@@ -35,7 +37,8 @@ async def handlers(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
 
     return {
         "command": "rota top",
-        "rows": [_shown(row) | {"name": name(row)} for row in rows[:limit]],
+        "rows": [_shown(row) | {"name": name(row)} for row in page.rows],
+        "page": page,
         "known": sorted(map(name, found)),
         "hours": _hours(rows[0], minute_of(status.now)) if wanted and len(rows) == 1 else [],
         "changed": sum(bool(row["changes"]) for row in rows),

@@ -141,7 +141,7 @@ class StatusView:
     limits: all limits, with the number of their active and held runs.
     hour: the last hour, minute by minute (`rota.sched.model.metrics.last_hour`).
     history: how long a day is kept (`keep_s`), the `oldest` day, and the days that are `late`.
-    causes: what a member has said about a code in `degraded`.
+    causes: what a member has said about a code in `degraded`, or the queues, order keys or days that have the problem.
     broker: the broker that the latest member has used. Only a Postgres store knows it.
     blocked_keys: the `count` of the order keys that dead jobs block, which stops at 1,001. `longest` has up to 20 with long lines, each
     with its `order_key`, the `job_id` of the dead job, and the number of jobs `behind` it. Numbers above 1,000 are estimates.
@@ -281,7 +281,6 @@ def summary(  # noqa: PLR0913 - one for each part of the status
         **counted,
     )
     words = {word for figures in live for word in figures.get("degraded", [])}
-    words |= {"handler_clash"} if any(clash.queues for clash in clashes) else set()
     words |= {"read_only"} if read_only and not live else set()
     causes = {
         code: f"{m['kind']} {m['id']}: {cause}"
@@ -293,7 +292,11 @@ def summary(  # noqa: PLR0913 - one for each part of the status
         if m["state"] == "live" and (cause := m["stats"].get(UNSTORED)):
             words.add(UNSTORED)
             causes[UNSTORED] = f"worker {m['id']}: {cause}"
-    return replace(view, causes=causes, degraded=sorted({*words, *_degraded(view, due_s, held)}))
+    own = dict(_degraded(view, due_s, held))
+    if shared := [clash for clash in clashes if clash.queues]:
+        own["handler_clash"] = _named("handler", (f"{each.handler} in queue {each.queues[0]}" for each in shared))
+    causes = {code: cause for code, cause in own.items() if cause} | causes
+    return replace(view, causes=causes, degraded=sorted({*words, *own}))
 
 
 def _queue(queue: Row, depth: Row, run_s: float | None) -> Row:
@@ -327,17 +330,28 @@ def _member(row: Row, today: str) -> Row:
     return {**own, "running": figures.get("running", 0), **host, **counters}
 
 
-def _degraded(view: StatusView, due_s: dict[str, float], held: Collection[str]) -> Iterable[str]:
+def _degraded(view: StatusView, due_s: dict[str, float], held: Collection[str]) -> Iterable[tuple[str, str]]:
+    """Yields the problems that the totals show. Each comes with the queues, order keys or days that have it, if any."""
     kinds = {member["kind"] for member in view.members if member["state"] == "live"}
-    yield from (f"no_{kind}" for kind in ("scheduler", "worker") if kind not in kinds)
+    yield from ((f"no_{kind}", "") for kind in ("scheduler", "worker") if kind not in kinds)
     if view.parked:
-        yield "parked"
-    if view.blocked_keys["count"]:
-        yield "order_blocked"
+        yield "parked", ""
+    if count := view.blocked_keys["count"]:
+        keys = [repr(each["order_key"]) for each in view.blocked_keys.get("longest", ())]
+        yield "order_blocked", _named("order key", keys, more=count > len(keys))
     if view.history["late"]:
-        yield "history_late"
+        yield "history_late", _named("day", (each["day"] for each in view.history["late"]))
     unserved = {queue["name"] for queue in view.queues if queue["consumers"] == 0 and not queue.get("paused")}
-    if unserved.intersection(held) or any(queue["ready"] and not queue["consumers"] for queue in view.queues):
-        yield "no_consumers"
-    if any(due_s.get(queue["name"], 0.0) > STALLED_SECONDS for queue in view.queues if not queue["capped"]):
-        yield "stalled"
+    unread = {queue["name"] for queue in view.queues if queue["ready"] and not queue["consumers"]}
+    if queues := unserved.intersection(held) | unread:
+        yield "no_consumers", _named("queue", queues)
+    uncapped = (queue["name"] for queue in view.queues if not queue["capped"])
+    if stalled := [name for name in uncapped if due_s.get(name, 0.0) > STALLED_SECONDS]:
+        yield "stalled", _named("queue", stalled)
+
+
+def _named(noun: str, names: Iterable[str], *, more: bool = False) -> str:
+    """Names up to five things, as in `queues mail, sms`. `more` says that there are others besides `names`."""
+    if not (names := sorted(names)):
+        return ""
+    return f"{noun}{'s' * (more or len(names) > 1)} {', '.join(names[:5])}{' and others' * (more or len(names) > 5)}"

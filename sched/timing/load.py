@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from heapq import merge
-from itertools import groupby, islice, pairwise, repeat, takewhile
+from itertools import chain, groupby, islice, pairwise, repeat, takewhile
 from math import ceil
 from operator import itemgetter
 from typing import NamedTuple
@@ -91,6 +91,28 @@ def load(planned: Iterable[Planned], start: datetime, jitter: float, days: int =
         steps, jitters = steps - steps_of(chosen), jitters - fires // every
         sampled |= every > 1 or chosen is not groups
     return replace(found, sampled=sampled)
+
+
+def firing(planned: Iterable[Planned], start: datetime, minute: datetime, timing: str | None = None) -> list[str]:
+    """The sorted ids of the jobs that fire in one minute of the day that begins at `start`. It takes no samples.
+
+    timing: only the schedules with this text, as `Load.causes` has it.
+    """
+    found, end = set[str](), minute + _MINUTE
+    for _, first, schedule, jobs in _groups(planned, start, 1):
+        if timing is not None and schedule.text() != timing:
+            continue
+        earliest = minute - timedelta(seconds=schedule.jitter or 0)
+        skips = first < earliest and schedule.max_runs is None  # only a walk can count the runs that are left
+        since = next_tick(schedule, earliest - timedelta.resolution, first) if skips else first
+        for tick, following in pairwise(chain(ticks_from(schedule, since, schedule.max_runs), [None])):
+            if tick is None or tick >= end:
+                break
+            if tick >= earliest and (following is None or following > minute):
+                found.update(job for job in jobs if minute <= tick + jitter_of(schedule, job, tick, following) < end)
+                if found.issuperset(jobs):
+                    break
+    return sorted(found)
 
 
 def _groups(planned: Iterable[Planned], start: datetime, days: int) -> Iterator[_Group]:
