@@ -513,10 +513,10 @@ class Worker:
     def _figures(self, trust: Trust, pipeline: Pipeline) -> Mapping[str, Any]:
         """Returns the metrics for the member's row. The heartbeat thread calls this as well."""
         coroutines = pipeline.executor.stuck_coroutines
+        unknown = {"unknown_handler": f"it lacks {', '.join(sorted(names))}"} if (names := pipeline.unknown) else {}
         self._stats.report(
-            {**broker_care.problems(self._consumer, self._publisher), **pipeline.unreadable},
+            {**broker_care.problems(self._consumer, self._publisher), **pipeline.unreadable, **unknown},
             lease=not trust.valid,
-            unknown_handler=pipeline.unknown,
             stuck_threads=len(pipeline.executor.stuck) > coroutines
             or run_threads.stuck(PATIENCE)
             or pipeline.held.longer_than(PATIENCE),

@@ -84,6 +84,10 @@ class Reader(AsyncClient):
         """The number of rows of a list or a lower bound, in a bounded time."""
         return (yield from count(self.store, kind, which, state=state))
 
+    async def causes_step(self, which: Mapping[str, Any], after: str | None) -> Found:
+        """The causes among a bounded number of dead runs, from the cursor `after` on."""
+        return Found([dict(row) async for row in self.causes(limit=None, **which)], after)
+
     @request
     def latest_values(self, run: Mapping[str, Any], most: int) -> Plan[tuple[list[Any], bool]]:
         """The values at the last `most` offsets of a run's stream, and whether there may be earlier ones."""

@@ -7,11 +7,11 @@ from rota.cli.actions import runs_of
 from rota.cli.web.batches import members
 from rota.cli.web.charts import Bar, bars
 from rota.cli.web.connections import Context, Desk, Query
-from rota.cli.web.filters import filled, keywords, limit_of, searched
+from rota.cli.web.filters import filled, keywords, searched
 from rota.cli.web.find import find
 from rota.cli.web.formats import duration
 from rota.cli.web.job_screen import job
-from rota.cli.web.paging import Rows, read_page
+from rota.cli.web.paging import Rows, read_page, slice_of
 from rota.cli.web.run_lists import runs, runs_form
 from rota.cli.web.schedule_screens import load, schedules, spike
 from rota.cli.web.screen import Screen
@@ -21,7 +21,7 @@ from rota.sched.model.dead import PORTION, has_cause
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS
 from rota.sched.model.waits import WAITING
 from rota.sched.store.common.late_lists import LISTED
-from rota.sched.store.views import RECENT, Row
+from rota.sched.store.views import Row
 
 
 async def now(desk: Desk, _: Query) -> Context:
@@ -51,13 +51,18 @@ async def now(desk: Desk, _: Query) -> Context:
 
 
 async def dead(desk: Desk, query: Query) -> Context:
-    """Dead runs, grouped by their cause. Each row comes with the options that select its runs."""
-    filters = filled(query, RUN_FILTERS)
-    found = desk.client.causes(limit=limit_of(query), **keywords(filters))
-    recent = desk.client.dead(recent=True, limit=PORTION, **keywords(filters))
-    latest = await desk.client.judged([run async for run in recent])
-    causes = [(row, runs_of(row, filters), _refusal(row, latest)) async for row in found]
-    return {"causes": causes, "kind": "dead", "searched": RECENT, **searched("rota dead --causes", query, RUN_FILTERS)}
+    """Dead runs, grouped by their cause. Each row comes with the options that select its runs.
+
+    One step of a search counts a bounded number of dead runs. The field `older` is the cursor of that step, and `after` pages
+    through its causes.
+    """
+    client, filters = desk.client, filled(query, RUN_FILTERS)
+    step = await client.causes_step(keywords(filters), query.get("older") or None)
+    page = slice_of(step.rows, query)
+    latest = await client.judged((await client.search_page("dead", keywords(filters), limit=PORTION)).rows)
+    causes = [(row, runs_of(row, filters), _refusal(row, latest)) for row in page.rows]
+    shown = {"causes": causes, "page": page, "step": step, "counted": sum(row["runs"] for row in step.rows)}
+    return {"kind": "dead", **shown, **searched("rota dead --causes", query, RUN_FILTERS)}
 
 
 def _refusal(cause: Mapping[str, Any], latest: Sequence[Row]) -> str | None:
@@ -66,6 +71,7 @@ def _refusal(cause: Mapping[str, Any], latest: Sequence[Row]) -> str | None:
     None if one of them can be redriven, or if some are not in `latest`, the recent dead runs that were checked.
     """
     alike = (run for run in latest if all(run[name] == cause[name] for name in ("queue", "handler")))
+    alike = (run for run in alike if cause["first_at"] <= run["died_at"] <= cause["last_at"])
     whys = [run["refusal"] for run in alike if run["refusal"] and has_cause(run["reason"], cause["cause"])]
     return whys[0] if len(whys) >= cause["runs"] else None
 

@@ -125,12 +125,12 @@ def test_each_screen_shows_what_the_store_has(fleet, old_runs, console, browser)
     assert "its only attempt failed with RuntimeError: planned failure" in pages["/"]
     assert all(words in pages["/schedules"] for words in ("nightly", "At 02:30", "02:30 Europe/Paris", "noop on demo"))
     assert '{"value": {"customer": 7}}' in pages["/runs?list=ended"]
-    assert re.search(r"This searches (the latest 20,000 runs|the runs that ended since)", pages["/runs?list=ended"])
+    assert re.search(r"[\d,]+ runs, 50 on this page", pages["/runs?list=ended"])
     assert "rota runs --history" in pages["/runs?list=ended"]
     assert "in 3h" in pages["/runs?list=upcoming"]
     assert "planned failure" in pages["/dead"]
     assert "worker" in pages["/queues"]
-    assert "1 schedules start 1 runs" in pages["/load"]
+    assert "1 schedule starts 1 run" in pages["/load"]
     shown = browser.open(f"{console.url}/job?{urlencode({'id': dead})}")
     assert re.search(r"Dead\. The run of .* UTC failed for good", shown)
     assert "Traceback (most recent call last):" in shown

@@ -351,7 +351,7 @@ def test_people_log_in_at_a_proxy_and_act_under_their_names(fleet, browser):
         browser.confirm()
         browser.sees("Paused by ann@")
         browser.open(f"{site}/rota/runs?list=upcoming")
-        browser.press("Cancel all that match")
+        browser.press("Cancel everything that matches")
         browser.sees("only schedules match")
         browser.press("Show")
         browser.until("the list", lambda: browser.driver.current_url.startswith(f"{site}/rota/runs?list=upcoming"))

@@ -96,7 +96,7 @@ def test_no_screen_shows_the_due_time_that_stands_for_a_turn(blocked, capsys):
 
 def test_the_console_counts_jobs_behind_a_key_as_waiting(blocked):
     blocked.submit(4, order_key=None, when=after("1h"))
-    assert "Waiting behind an order key 2 Scheduled 1" in text(page(blocked.place.url, "/"))
+    assert "Waiting behind an order key 2 All upcoming 3" in text(page(blocked.place.url, "/"))
     assert page(blocked.place.url, "/runs", "list=upcoming&state=waiting").count('name="row:') == 2
     assert '"state waiting">waiting' in page(blocked.place.url, "/job", f"id={blocked.jobs[2]}")
 
