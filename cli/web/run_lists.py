@@ -1,11 +1,10 @@
 """Gathers the lists of the screen Runs."""
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable, Sequence
-from functools import partial
-from typing import Any, NamedTuple
+from collections.abc import Collection, Iterable, Sequence
+from typing import NamedTuple
 
-from rota.cli.web.filters import filled, keywords, limit_of, searched
+from rota.cli.web.filters import filled, limit_of, searched
 from rota.cli.web.paging import Rows, count_of, page_of, read_page
 from rota.sched.base.errors import UsageError
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
@@ -13,7 +12,6 @@ from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.model.waits import waits_for
 from rota.sched.store.views import LISTED_JOB_STATES, RowKind
 lazy from rota.cli.web.connections import Context, Desk, Query
-lazy from rota.sched.client.client import AsyncClient
 lazy from rota.sched.client.search import Count
 
 
@@ -21,7 +19,6 @@ class List(NamedTuple):
     """A tab of the screen Runs.
 
     kind: the kind of its rows.
-    read: returns the client's method that reads the rows.
     command: the `rota` command that lists the same rows.
     states: the states by which it can filter.
     filters: the names of its other filters.
@@ -29,7 +26,6 @@ class List(NamedTuple):
     """
 
     kind: RowKind
-    read: Callable[[AsyncClient], Callable[..., Any]]
     command: str
     states: Sequence[str]
     filters: Collection[str]
@@ -37,16 +33,15 @@ class List(NamedTuple):
 
 
 LISTS = {
-    "live": List("run", lambda client: client.runs, "rota runs", STATES, LIVE_FILTERS, ("retry", "cancel")),
+    "live": List("run", "rota runs", STATES, LIVE_FILTERS, ("retry", "cancel")),
     "ended": List(
         "history",
-        lambda client: partial(client.runs, history=True),
         "rota runs --history",
         [each for each in OUTCOMES if each != "dead"],
         LIVE_FILTERS,
     ),
-    "dead": List("dead", lambda client: client.dead, "rota dead", (), RUN_FILTERS, ("redrive", "discard")),
-    "upcoming": List("job", lambda client: client.jobs, "rota jobs", LISTED_JOB_STATES, JOB_FILTERS, ("cancel",)),
+    "dead": List("dead", "rota dead", (), RUN_FILTERS, ("redrive", "discard")),
+    "upcoming": List("job", "rota jobs", LISTED_JOB_STATES, JOB_FILTERS, ("cancel",)),
 }
 
 
@@ -63,12 +58,6 @@ def _state(of: List, query: Query) -> str | None:
         remedy = f"use one of {', '.join(of.states)}" if of.states else "leave it out for dead runs"
         raise UsageError(f"state {state!r}: {remedy}")
     return state or None
-
-
-def matching(desk: Desk, of: List, query: Query, limit: int) -> Any:
-    """The rows of a list that match the filters of an address."""
-    state = {"state": found} if (found := _state(of, query)) else {}
-    return of.read(desk.client)(recent=True, limit=limit, **state, **keywords(filled(query, of.filters)))
 
 
 def runs_form(query: Query) -> Context:

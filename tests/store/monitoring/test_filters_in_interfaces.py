@@ -213,7 +213,7 @@ def test_a_filter_selects_the_same_everywhere(place, client, name, tmp_path):
             assert [each for each in sides.ids if f"{each}_" in str(top(client, which, PANES[kind]))] == [side]
         if kind == "job":
             (page,) = pages(place.url, f"/load?{query}")
-            assert (f'<input name="{name}"' in page, "<p>1 schedules" in page) == (True, True)
+            assert (f'<input name="{name}"' in page, "<p>1 schedule starts" in page) == (True, True)
             assert rota("load", *options)[0]["schedules"] == rota(*same_command(page))[0]["schedules"] == 1
         if kind == "ended":
             day = client.get(sides.ids[side][kind]).history[0]["ended_at"][:10]
