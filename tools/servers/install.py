@@ -82,6 +82,11 @@ def chromium_bin() -> Path:
     return CHROMIUM.ensure()
 
 
+def nginx_bin() -> Path:
+    """Return the folder with `nginx`, which only the tests of the console need. Raises `Missing`."""
+    return NGINX.ensure()
+
+
 def jq_bin() -> Path:
     """Return the folder with `jq`, which only the tests of the guides need. Raises `Missing`."""
     return JQ.ensure()
@@ -92,10 +97,9 @@ def faketime_library() -> Path:
     return FAKETIME.ensure() / FAKETIME.programs[0]
 
 
-def _pgbouncer_folders() -> Iterator[Path]:
+def _daemon_folders() -> Iterator[Path]:
     yield Path("/usr/sbin")
-    if program := shutil.which("pgbouncer"):
-        yield Path(program).resolve().parent
+    yield from map(Path, os.get_exec_path())
 
 
 def _mariadb_folders() -> Iterator[Path]:
@@ -139,12 +143,13 @@ POSTGRES = Product(
 RABBITMQ = Product(
     "RabbitMQ", "rabbitmq-server", "ROTA_TEST_BROKER=amqp://...", ("rabbitmq-server",), _rabbitmq_folders
 )
-PGBOUNCER = Product("PgBouncer", "pgbouncer", "", ("pgbouncer",), _pgbouncer_folders)
+PGBOUNCER = Product("PgBouncer", "pgbouncer", "", ("pgbouncer",), _daemon_folders)
 MARIADB = Product("MariaDB", "mariadb-server", "", ("mariadbd",), _mariadb_folders)
 CHROMIUM = Product("Chromium", "chromium-driver", "", ("chromium", "chromedriver"), lambda: iter([Path("/usr/bin")]))
+NGINX = Product("nginx", "nginx-light", "", ("nginx",), _daemon_folders)
 JQ = Product("jq", "jq", "", ("jq",), lambda: map(Path, os.get_exec_path()))
 FAKETIME = Product("libfaketime", "libfaketime", "", ("libfaketime.so.1",), _faketime_folders)
-PRODUCTS = (POSTGRES, RABBITMQ, MARIADB, PGBOUNCER, CHROMIUM, JQ, FAKETIME)
+PRODUCTS = (POSTGRES, RABBITMQ, MARIADB, PGBOUNCER, CHROMIUM, NGINX, JQ, FAKETIME)
 
 
 def _number(version: str) -> int:
