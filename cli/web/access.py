@@ -4,6 +4,8 @@ If the console listens only on this host and requires no login, everybody may do
 Otherwise users need a password, or a reverse proxy vouches for their names. If the console is mounted in another web
 app, a function of that app can identify the users. Only POST requests change anything, and only operators may send
 them. Other users can only read.
+
+A program sends its password with each request. A browser logs in and out with POST /login and /logout (`logins.py`).
 """
 
 import asyncio
@@ -13,15 +15,17 @@ import ipaddress
 import secrets
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 from urllib.parse import quote, urlsplit
 
+from rota.cli.web.inputs import local_address, read_form
+from rota.cli.web.logins import Logins, login_page
 from rota.sched.base.errors import UsageError
 from rota.sched.member.settings import Settings, path_prefix
 from starlette.concurrency import run_in_threadpool
 from starlette.datastructures import Headers, MutableHeaders
 from starlette.requests import HTTPConnection, Request
-from starlette.responses import PlainTextResponse
+from starlette.responses import PlainTextResponse, RedirectResponse, Response
 lazy from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 # The path prefix under which browsers see the console: behind a reverse proxy, mounted in another app, or both.
@@ -79,6 +83,7 @@ HEADERS = {
 }
 OPEN = ("/live", "/ready")
 """Supervisors may read these paths without a password, and under any host name, such as the address of a pod."""
+_OF_LOGIN_PAGE = ("/static/console.css", "/static/icon.svg")
 SLOWLY = 1.0
 """The answer to a wrong password takes this long, in seconds."""
 
@@ -88,6 +93,14 @@ class User(NamedTuple):
 
     name: str
     operator: bool
+
+
+class Visitor(NamedTuple):
+    """A user, and what vouches for them: a `login` at the console, something `outside` it, or `nothing` if it is open."""
+
+    name: str
+    operator: bool
+    by: Literal["login", "outside", "nothing"]
 
 
 Identify = Callable[[Request], User | Awaitable[User | None] | None]
@@ -130,6 +143,18 @@ class Access:
         """Whether users need a password or a proxy."""
         return bool(self.password or self.read_password or self.header or self.identify)
 
+    @property
+    def passwords(self) -> list[tuple[str, bool]]:
+        """The passwords that are set, each with whether it is that of operators."""
+        return [each for each in ((self.password, True), (self.read_password, False)) if each[0]]
+
+    def with_password(self, name: str, password: str) -> User | None:
+        """The user who has given a name and a password. None if the password is wrong."""
+        for expected, operator in self.passwords:
+            if secrets.compare_digest(password.encode(), expected.encode()):
+                return User((name or "web")[:100], operator=operator)
+        return None
+
     async def identified(self, request: Request) -> User | None:
         """The user who sent a request. None if nothing vouches for them."""
         if self.identify is None:
@@ -152,11 +177,7 @@ class Access:
         name = request.headers.get(self.header) if self.header else None
         if name and _is_local(peer):
             return User(name[:100], operator="*" in self.operators or name in self.operators)
-        name, password = _credentials(request.headers.get("Authorization", ""))
-        for expected, operator in ((self.password, True), (self.read_password, False)):
-            if expected and secrets.compare_digest(password.encode(), expected.encode()):
-                return User((name or "web")[:100], operator=operator)
-        return None
+        return self.with_password(*_credentials(request.headers.get("Authorization", "")))
 
     def foreign(self, request: HTTPConnection) -> str | None:
         """Returns the request's host name if it is not one of the console's own names, and otherwise None.
@@ -197,6 +218,7 @@ class Guard:
     def __init__(self, app: ASGIApp, access: Access) -> None:
         self._app = app
         self._access = access
+        self._logins = Logins()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
@@ -210,34 +232,66 @@ class Guard:
                     headers.setdefault(name, value)
             await send(message)
 
-        request = Request(scope)
-        user = None if own_path(scope) in OPEN else await self._access.identified(request)
-        refusal = self._refuse(request, user)
-        if refusal is None:
-            scope["user"] = user
-        elif refusal.status_code == 401 and "Authorization" in request.headers:
-            await asyncio.sleep(SLOWLY)
-        await (refusal or self._app)(scope, receive, guarded)
+        scope["user"] = None
+        answer = None if own_path(scope) in (*OPEN, *_OF_LOGIN_PAGE) else await self._answer(Request(scope, receive))
+        await (answer or self._app)(scope, receive, guarded)
 
-    def _refuse(self, request: Request, user: User | None) -> PlainTextResponse | None:
-        if own_path(request.scope) in OPEN:
-            return None
+    async def _answer(self, request: Request) -> Response | None:
+        """Returns a refusal, or the answer to a login or logout. None lets the request through."""
         if foreign := self._access.foreign(request):
             return _no(403, f"open the console as localhost, not as {foreign}, or add this name to ROTA_WEB_NAMES")
+        reads, path = request.method in {"GET", "HEAD"}, own_path(request.scope)
+        if not (reads or _from_here(request)):
+            return _no(403, "this request comes from another site")
+        if path == "/login" and not reads and self._access.passwords:
+            return await self._log_in(request)
+        user = request.scope["user"] = await self._visitor(request)
+        if path in {"/login", "/logout"}:
+            response = _redirect(request, "/")
+            if path == "/logout" and not reads and user and user.by == "login":
+                self._logins.end(request, response)
+            return response
         if user is None:
-            return self._unknown()
-        if request.method in {"GET", "HEAD"}:
-            return None
-        if not user.operator:
-            return _no(403, f"{user.name} may only read")
-        return None if _from_here(request) else _no(403, "this request comes from another site")
+            query = request.scope["query_string"].decode(errors="replace")
+            return await self._unknown(request, f"{path}?{query}".rstrip("?") if reads else "/")
+        return None if reads or user.operator else _no(403, f"{user.name} may only read")
 
-    def _unknown(self) -> PlainTextResponse:
+    async def _visitor(self, request: Request) -> Visitor | None:
+        if user := await self._access.identified(request):
+            return Visitor(*user, by="outside" if self._access.closed else "nothing")
+        for password, operator in self._access.passwords:
+            if name := self._logins.name(request, password):
+                return Visitor(name, operator, by="login")
+        return None
+
+    async def _log_in(self, request: Request) -> Response:
+        try:
+            form = await read_form(request)
+        except UsageError as error:
+            return _no(400, str(error))
+        name, password, back = form.get("name", "").strip(), form.get("password", ""), form.get("back", "")
+        if (user := self._access.with_password(name, password)) is None:
+            await asyncio.sleep(SLOWLY)
+            return login_page(request, back, name, "The password is wrong.")
+        response = _redirect(request, back)
+        self._logins.begin(request, response, user.name, password)
+        return response
+
+    async def _unknown(self, request: Request, back: str) -> Response:
         if self._access.identify:
             return _no(403, "log in to this site as a user who may open the console")
-        ask = {"WWW-Authenticate": 'Basic realm="Rota", charset="UTF-8"'}
-        has_password = self._access.password or self._access.read_password
-        return _no(401, "a password is missing or wrong", ask if has_password else {})
+        if "Authorization" in request.headers:
+            await asyncio.sleep(SLOWLY)
+        if not self._access.passwords:
+            return _no(401, f"the reverse proxy has named no user in the header {self._access.header}: log in there")
+        if "text/html" in request.headers.get("Accept", ""):
+            lost = "" if request.method != "POST" else "Your login has ended, so the console has changed nothing."
+            return login_page(request, back, error=lost)
+        return _no(401, "a password is missing or wrong", {"WWW-Authenticate": 'Basic realm="Rota", charset="UTF-8"'})
+
+
+def _redirect(request: Request, address: str) -> RedirectResponse:
+    return RedirectResponse(request.scope.get("root_path", "") + local_address(address), 303)
 
 
 def _from_here(request: HTTPConnection) -> bool:

@@ -7,29 +7,34 @@ const main = document.getElementById("main");
 const button = document.getElementById("pause");
 let paused = localStorage.getItem("paused") === "yes";
 let answered = Date.now();
+let pointer = null; // the last event of a mouse over the page
 
 function showPause() {
   button.textContent = paused ? "Resume updates" : "Pause updates";
   button.setAttribute("aria-pressed", paused);
 }
 
-// A refresh would discard text that the user is typing or has selected.
-function busy() {
+// Why the page must not change now. A refresh would discard text that the user is typing or has selected.
+function hindrance() {
   const fields = [...main.querySelectorAll("input:not([type=checkbox], [type=hidden]), textarea, select")];
   const changed = (field) => field.matches("select") ? !field.selectedOptions[0]?.defaultSelected && field.selectedIndex > 0 : field.value !== field.defaultValue;
-  return fields.some((field) => field === document.activeElement || changed(field)) || String(getSelection()) !== "";
+  if (paused) return "Updates are paused. Press p to resume them.";
+  if (fields.some((field) => field === document.activeElement || changed(field))) return "Updates wait while you edit a field.";
+  return String(getSelection()) ? "Updates wait while text is selected." : "";
 }
 
-function say(text) {
+// Says why the page is not current. An empty text removes the notice.
+function say(text, stale = false) {
   const away = document.getElementById("away");
   if (away.textContent !== text) away.textContent = text;
-  away.hidden = false;
+  away.hidden = !text;
+  away.classList.toggle("bad", stale);
+  main.classList.toggle("stale", stale);
 }
 
 function complain(why) {
   const seconds = Math.round((Date.now() - answered) / 1000);
-  say(`${why} The page shows what was known ${seconds < 100 ? `${seconds}s` : `${Math.round(seconds / 60)}m`} ago, and tries again.`);
-  main.classList.add("stale");
+  say(`${why} The page shows what was known ${seconds < 100 ? `${seconds}s` : `${Math.round(seconds / 60)}m`} ago, and tries again.`, true);
 }
 
 // The cards of a narrow window show these labels: see the style sheet.
@@ -69,13 +74,20 @@ function twin(control, before, after) {
   return after.filter(same)[before.filter(same).indexOf(control)];
 }
 
+// What a click would hit: a control, and its row. Empty if the pointer is on neither.
+function underPointer() {
+  const element = pointer && document.elementFromPoint(pointer.clientX, pointer.clientY);
+  if (!element || !main.contains(element) || element.closest(".plot")) return "";
+  const row = element.closest("tbody tr");
+  const control = element.closest("a[href], button, input, summary");
+  return [control && identity(control), row && (row.querySelector("a[href]")?.getAttribute("href") ?? row.cells[0].textContent)].join("");
+}
+
 function replace(page) {
   const fresh = page.getElementById("main");
   const [before, after] = [controls(main), controls(fresh)];
   const ticked = before.filter((each) => each.checked).map((each) => twin(each, before, after));
-  answered = Date.now();
   if (ticked.includes(undefined)) {
-    main.classList.remove("stale");
     return say("A row that you have selected has left this list. The page stays as it is while that row is selected.");
   }
   for (const each of ticked) each.checked = true;
@@ -87,12 +99,22 @@ function replace(page) {
   const focus = place < 0 ? null : twin(before[place], before, after) ?? after[Math.min(place, after.length - 1)] ?? main;
   const scrolled = [...main.querySelectorAll(".scroll")].map((each) => each.scrollLeft);
   const bars = [...main.querySelectorAll(".plot")].map(chosen);
+  const [old, focused, top, aim] = [[...main.childNodes], document.activeElement, scrollY, underPointer()];
+  const show = (nodes, control) => {
+    main.replaceChildren(...nodes);
+    control?.focus({ preventScroll: true });
+    main.querySelectorAll(".scroll").forEach((each, n) => { each.scrollLeft = scrolled[n] || 0; });
+    main.querySelectorAll(".plot").forEach((each, n) => choose(each, bars[n]));
+  };
   label(fresh);
-  main.replaceChildren(...fresh.childNodes);
-  focus?.focus({ preventScroll: true });
-  main.querySelectorAll(".scroll").forEach((each, n) => { each.scrollLeft = scrolled[n] || 0; });
-  main.querySelectorAll(".plot").forEach((each, n) => choose(each, bars[n]));
-  main.classList.remove("stale");
+  show([...fresh.childNodes], focus);
+  if (aim && aim !== underPointer()) { // the browser has not painted the new page yet
+    show(old, focus && focused);
+    scrollTo(scrollX, top);
+    return say("Updates wait, because they would move what is under the pointer. Move it aside.");
+  }
+  answered = Date.now();
+  say("");
   main.dispatchEvent(new Event("refreshed"));
 }
 
@@ -101,16 +123,17 @@ function refreshLater() {
 }
 
 async function refresh() {
-  if (!paused && !busy() && document.visibilityState === "visible") {
+  if (hindrance()) {
+    say(hindrance());
+  } else if (document.visibilityState === "visible") {
     try {
-      const answer = await fetch(location.href, { signal: AbortSignal.timeout(15000) });
+      const answer = await fetch(location.href, { headers: { Accept: "text/html" }, signal: AbortSignal.timeout(15000) });
       if (answer.redirected) return location.replace(answer.url);
       const page = new DOMParser().parseFromString(await answer.text(), "text/html");
-      if (answer.ok) {
-        if (!paused && !busy()) replace(page);
-      } else {
-        complain(page.querySelector(".note.bad")?.textContent || page.body.textContent);
-      }
+      if (page.querySelector("main.login")) return location.reload();
+      if (!answer.ok) complain(page.querySelector(".note.bad")?.textContent || page.body.textContent);
+      else if (hindrance()) say(hindrance());
+      else if (!pointer?.buttons) replace(page); // a click is lost if its target is replaced while the button is down
     } catch {
       complain("The console does not answer.");
     }
@@ -122,7 +145,15 @@ button.addEventListener("click", () => {
   paused = !paused;
   localStorage.setItem("paused", paused ? "yes" : "no");
   showPause();
+  say(hindrance());
 });
+
+for (const name of ["pointermove", "pointerdown", "pointerup"]) {
+  document.addEventListener(name, (event) => { pointer = event.pointerType === "touch" ? null : event; });
+}
+for (const name of ["pointerleave", "pointercancel", "keydown"]) {
+  document.documentElement.addEventListener(name, () => { pointer = null; });
+}
 
 function point(event) {
   const plot = event.target.closest(".plot");
@@ -154,7 +185,7 @@ document.addEventListener("keydown", (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey || event.target.matches("input:not([type=checkbox]), textarea, select")) return;
   const link = document.querySelector(`header a[data-key="${CSS.escape(event.key)}"]`);
   if (link) link.click();
-  else if (event.key === "p") button.click();
+  else if (event.key === "p" && !button.hidden) button.click();
   else if (event.key === "/") document.getElementById("search").focus();
   else return;
   event.preventDefault();
@@ -168,7 +199,7 @@ if (filters && matchMedia("(max-width: 640px)").matches) {
 
 showPause();
 label(main);
-if (!main.querySelector(".ask, .mistake")) {
+if (!main.querySelector(".ask, .mistake, .still")) {
   button.hidden = false;
   refreshLater();
 }
