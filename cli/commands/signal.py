@@ -10,6 +10,7 @@ from rota.cli.options import text
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.shell import word
 lazy from rota.cli.render import output
+lazy from rota.cli.render.steps import awaited_signals, awaited_text
 lazy from rota.sched.client.client import Client
 
 
@@ -30,14 +31,25 @@ def signal(
 ) -> None:
     """Send a signal to a job.
 
-    The handler's `ctx.wait_for` returns the value. The store keeps a signal that comes before the wait.
+    The handler's `ctx.wait_for` returns the value. The store keeps a signal that comes before the wait, and the command says so.
     Write `--` before a name or a value that begins with a dash.
     """
     sent = client.signal(job, name, signal_value(value), key=key)
     words = f"sent signal {name!r} with the value {output.brief(signal_value(value))}"
     if sent.duplicate:
         words = f"already has signal {name!r} with signal key {key!r}"
-    output.report(sent._asdict(), f"{job}: {words}{held_up(client, job)}")
+    output.report(sent._asdict(), f"{job}: {words}{held_up(client, job)}{_unawaited(client, job, name)}")
+
+
+def _unawaited(client: Client, job: str, name: str) -> str:
+    """Says that no wait has taken or awaits a signal, because its name may be mistyped."""
+    with suppress(RotaError):  # the signal itself is stored
+        view = client.get(job)
+        unread = any(each["signal_name"] == name and not each["taken_by"] for each in view.signals)
+        if unread and name not in awaited_signals(view):
+            fate = "Rota keeps it for a later wait" if view.job or view.runs or view.dead else "The job has now ended"
+            return f". Nothing awaits {name!r} now: the job {awaited_text(view)}. {fate}"
+    return ""
 
 
 def held_up(client: Client, job: str) -> str:

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from rota.cli.render.output import brief, by_state, duration, when
 from rota.sched.base.durations import count_text, seconds_between, size_text
 from rota.sched.client.explain.findings import is_sleep
-from rota.sched.model.steps import CANCELLED, EARLIER, SHOWN, SHOWN_BYTES
+from rota.sched.model.steps import CANCELLED, EARLIER, SHOWN_BYTES
 lazy from rota.sched.store.views import JobView, Row
 
 
@@ -84,9 +84,21 @@ def _value(row: Row, name: str, most: int) -> str:
 
 
 def left_out(view: JobView) -> list[str]:
-    """Returns a note for the steps and for the signals, if the view has reached its limit and so may lack earlier ones."""
-    lists = {"steps": view.steps, "signals": view.signals}
-    return [f"Only the latest {SHOWN} {name} are shown." for name, rows in lists.items() if len(rows) >= SHOWN]
+    """Returns a note for the steps and for the signals, if the view lacks earlier ones."""
+    return [f"Only the latest {name} are shown. The job's page in the console has all." for name in view.earlier]
+
+
+def awaited_signals(view: JobView) -> list[str]:
+    """The names of the signals that the open waits of a job's live and dead runs await."""
+    ticks = {run["scheduled_for"] for run in (*view.runs, *view.dead)}
+    waits = (step for step in view.steps if not step["ended_at"] and step["scheduled_for"] in ticks)
+    return [*dict.fromkeys(name for wait in waits for name in wait["signals"] or ())]
+
+
+def awaited_text(view: JobView) -> str:
+    """Says which signals a job waits for, such as `waits for signal 'paid' or 'late'`."""
+    names = awaited_signals(view)
+    return f"waits for signal {' or '.join(map(repr, names))}" if names else "waits for no signal"
 
 
 def step_lines(steps: Sequence[Row]) -> Iterator[str]:

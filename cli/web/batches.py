@@ -23,6 +23,7 @@ SHOWN = 50
 """The most members on a page."""
 CHILDREN = 200
 """Once the page of a job has this many children, it only links to those of further calls."""
+_FAILED = ("dead", "expired", "cancelled", "discarded")
 _ORDER = [*(state for state in MEMBER_STATES if state not in OPEN), *reversed(OPEN)]
 
 
@@ -43,16 +44,36 @@ async def batch(client: Reader, view: JobView) -> dict[str, Any] | None:
 
 
 async def children(client: Reader, view: JobView) -> dict[str, Any]:
-    """Returns the first children of each call of a job, by the call's run and step, and the rows of these children."""
-    steps = {(step["scheduled_for"], step["step_name"]) for step in view.steps if "children" in step}
+    """Returns the first children of each call of a job, by the call's run and step, and the rows of these children.
+
+    Children that have failed come first, and so do the calls that have dead children.
+    """
+    counts = {(step["scheduled_for"], step["step_name"]): step.get("children") for step in view.steps}
+    steps = {key: each["states"] for key, each in counts.items() if each}
     calls = await client.run(transaction(reads=True)(client.store.calls_of)([view.id])) if steps else []
     found, listed = {}, list[BatchMember]()
-    for call in sorted(calls, key=lambda call: (call.run.scheduled_for, call.open), reverse=True):
-        if (key := (call.run.scheduled_for, call.name)) in steps:
-            page = await _all(client, call.id, "") if len(listed) < CHILDREN else Page([], "")
-            found[key] = {"id": call.id, "members": page.members}
-            listed += page.members
+    shown = {
+        key: call
+        for call in sorted(calls, key=lambda call: call.open)
+        if (key := (call.run.scheduled_for, call.name)) in steps
+    }
+    for key in sorted(shown, key=lambda key: ("dead" in steps[key], key[0], shown[key].open), reverse=True):
+        first = await _failed_first(client, shown[key].id, steps[key]) if len(listed) < CHILDREN else []
+        found[key] = {"id": shown[key].id, "members": first}
+        listed += first
     return {"calls": found, "rows": await of_members(client, listed)}
+
+
+async def _failed_first(client: Reader, call: str, counts: Mapping[str, int]) -> list[BatchMember]:
+    """The first children of a call. `counts` has the number of all its children in each state."""
+    first = {each.job_id: each for each in (await _all(client, call, "")).members}
+    failed = []
+    if any(state in counts for state in _FAILED):
+        states = await client.run(transaction(reads=True)(client.store.member_states)(call, SHOWN))
+        failed = [
+            first.pop(each, BatchMember(each, state)) for state in _FAILED for each in states.get(state, (0, []))[1]
+        ]
+    return [*failed, *first.values()][:SHOWN]
 
 
 async def members(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:

@@ -1,17 +1,20 @@
 """Counts what an action on one job or queue will change, for its confirmation page."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from rota.cli.actions import counted, subject_of
 from rota.cli.render.output import by_state
+from rota.cli.render.steps import awaited_text
 from rota.cli.web.formats import plain
 from rota.sched.base.errors import UsageError
-from rota.sched.base.ids import RunKey
+from rota.sched.base.ids import RunKey, short
 from rota.sched.model.declared_schedules import undone_by_deploy
 from rota.sched.model.needs import OPEN
 from rota.sched.model.step_redrives import repeated
+from rota.sched.store.common.children import rows_of
+from rota.sched.store.common.dead_children import callers_above
 from rota.sched.store.common.redrive_rules import with_refusals
 from rota.sched.store.transaction import Steps, transaction
 lazy from rota.cli.web.connections import Desk, Query
@@ -20,7 +23,7 @@ lazy from rota.sched.store.status import StatusView
 lazy from rota.sched.store.views import JobView, Row
 
 NAMED = 10
-"""The most steps that a page names."""
+"""The most steps or parents that a page names."""
 
 
 async def effects(desk: Desk, query: Query, view: JobView, row: Row) -> dict[str, str]:
@@ -39,9 +42,30 @@ async def effects(desk: Desk, query: Query, view: JobView, row: Row) -> dict[str
         lines += [f"The next tick is due at {plain(resume.then)}."] if resume.then else []
     elif do in {"cancel", "pause", "redrive", "discard"}:
         lines += _of_family(view, do)
+    elif do == "signal":
+        lines.append(f"The run {awaited_text(view)}.")
+    if do in {"redrive", "redrive-from"} and view.parents:
+        lines += await desk.client.run(dead_parents(desk.client.store, [view.id]))
     if do in {"cancel", "update"} and view.job and "@" not in query["id"]:
         lines += declared_warnings([view.job], do)
     return {"subject": subject, "effects": "\n".join(lines)}
+
+
+@transaction(reads=True)
+def dead_parents(store: Store, ids: Collection[str]) -> Steps[list[str]]:
+    """Says which dead runs wait for these jobs, at any depth, and stay dead if only these jobs are redriven."""
+    above = {run for runs in (yield from callers_above(store, ids)).values() for run in runs if run.job_id not in ids}
+    rows = yield from rows_of(store, "dead", sorted({run.job_id for run in above}))
+    dead = [
+        f"{row['handler']} {short(row['job_id'])}"
+        for row in rows
+        if RunKey(row["job_id"], row["scheduled_for"]) in above
+    ]
+    if not dead:
+        return []
+    names = ", ".join(dead[:NAMED]) + ", …" * (len(dead) > NAMED)
+    stay = counted(len(dead), "dead parent stays", "dead parents stay")
+    return [f"{stay} dead: {names}. To continue a parent, redrive the parent itself, which includes its dead children."]
 
 
 def declared_warnings(rows: Iterable[Mapping[str, Any]], do: str) -> list[str]:

@@ -1,94 +1,37 @@
 """Gathers what the page of a job shows."""
 
-import asyncio
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import datetime, timedelta
-from itertools import groupby, islice
+from contextlib import suppress
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 from rota.cli.render.output import brief, cut
 from rota.cli.render.rows import failed_part
-from rota.cli.render.steps import end_of, left_out, steps_of
+from rota.cli.render.steps import awaited_signals, end_of, steps_of
 from rota.cli.web.batches import batch, children
 from rota.cli.web.formats import described, run_id
-from rota.sched.base.durations import offset_text, rfc3339, seconds_between
+from rota.cli.web.gaps import gaps
+from rota.sched.base.durations import offset_text, seconds_between
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.client.explain.findings import is_sleep
 from rota.sched.client.explain.live import expires_first
-from rota.sched.model.backfill import PORTION, UNKNOWN, Gap
-from rota.sched.model.declared_schedules import calendar_names, schedule_in
-from rota.sched.model.former_times import passed_ticks, times_since
-from rota.sched.store.common.job_calendars import with_calendars
-from rota.sched.store.transaction import transaction
+from rota.sched.client.show import with_steps
+from rota.sched.model.steps import SHOWN
 lazy from rota.cli.web.connections import Desk, Reader
 lazy from rota.sched.store.views import JobView, Row
-lazy from rota.sched.timing.schedule import Schedule
 
-# A schedule's "gaps" are the ticks (scheduled times) that it has missed lately. A dry run of a backfill finds them.
-
-SHOWN = 10
-"""The most stretches of consecutive missed ticks that a page shows."""
-_SPANS = [timedelta(seconds=each) for each in (1, 60, 600, 3600, 6 * 3600, 86_400, 7 * 86_400, 30 * 86_400)]
-
-
-class Stretch(NamedTuple):
-    """Consecutive missed ticks. No other missed tick lies between them, so a backfill of `range` runs exactly these ticks."""
-
-    gaps: Sequence[Gap]
-
-    @property
-    def range(self) -> dict[str, str]:
-        """The options of the backfill."""
-        return {"from": self.gaps[0].scheduled_for, "to": self.gaps[-1].scheduled_for}
-
-
-async def gaps(client: Reader, job: Row | None, now: str) -> dict[str, Any] | None:
-    """Returns the recently missed ticks of a job, or None unless it is a schedule that can be backfilled.
-
-    Ticks without a record in the store are left out, because they may have run.
-    """
-    if job is not None and calendar_names(job):
-        (job,) = await client.run(transaction(reads=True)(with_calendars)(client.store, [job]))
-    if job is None or (schedule := schedule_in(job)) is None:
-        return None
-    cursor = datetime.fromisoformat(job["scheduled_for"])
-    end = min(cursor, datetime.fromisoformat(now))
-    start = await asyncio.to_thread(_start, schedule, job, end)
-    try:
-        found = await client.latest_gaps(job["id"], start, end)
-    except NotFound, Refused, UsageError:  # it has just ended, or the store cannot backfill
-        return None
-    stretches = [Stretch(list(same)) for why, same in groupby(found.gaps, lambda gap: gap.reason) if why != UNKNOWN]
-    by_record = groupby(found.gaps, lambda gap: gap.reason != UNKNOWN)
-    known = [Stretch(list(same)) for recorded, same in by_record if recorded]
-    retimed = times_since(job["changes"])
-    return {
-        "since": max(rfc3339(start), retimed),
-        "retimed": retimed > rfc3339(start),
-        "missed": sum(len(each.gaps) for each in stretches),
-        "stretches": stretches[::-1][:SHOWN],
-        "earlier": max(len(stretches) - SHOWN, 0),
-        "whole": known[0] if len(known) == 1 and len(stretches) > 1 else None,
-        "paused": found.paused,
-    }
-
-
-def _start(schedule: Schedule, job: Row, end: datetime) -> datetime:
-    """Returns how far back to look for gaps: the start of the longest span with at most PORTION ticks.
-
-    A backfill checks that many ticks in one transaction.
-    """
-    start = end
-    for span in _SPANS:
-        if next(islice(passed_ticks(schedule, job, end - span, end), PORTION, None), None):
-            break
-        start = end - span
-    return start
+RUNS = 20
+"""A page shows at most this many live runs, as many dead ones, and as many ended ones."""
 
 
 async def job(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
-    """A job, or one of its runs: first why it has not run, then everything else."""
+    """A job, or one of its runs: first why it has not run, then everything else.
+
+    With `skip`, the page has the steps and signals that precede that many of the latest ones.
+    """
+    if not ((skip := query.get("skip") or "0").isdecimal() and len(skip) < 10):
+        raise UsageError(f"skip is {skip!r}, not a number: leave it out to see the latest steps and signals")
     target, status, client = query.get("id", "").strip(), await desk.status(), desk.client
     try:
         view, reasons = await client.examine(target, status)
@@ -96,28 +39,53 @@ async def job(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
         if not (target := await client.search(target) or ""):
             raise
         view, reasons = await client.examine(target, status)
-    runs = [*view.runs, *view.dead, *view.history]
+    listed = replace(view, runs=view.runs[:RUNS], dead=view.dead[:RUNS])
+    runs = [*listed.runs, *listed.dead, *listed.history]
+    if int(skip) or view.earlier:  # only the steps of the listed runs count
+        listed = await client.run(with_steps(client.store, listed, int(skip)))
+    steps = [[each for each in steps_of(listed, run) if not (int(skip) and "unstored" in each)] for run in runs]
     return {
         "view": view,
         "named": next(iter(await described(client, [view.job] if view.job else runs[:1])), None),
         "reasons": reasons,
-        "runs": [(run, timeline(run, steps_of(view, run)), steps_of(view, run)) for run in runs],
+        "runs": [(run, timeline(run, own), own) for run, own in zip(runs, steps, strict=True)],
+        "most_runs": RUNS,
+        "signals": listed.signals,
+        "earlier": listed.earlier,
+        "skip": int(skip),
+        "page_size": SHOWN,
+        "states": await _states(client, [*filter(None, [view.clean_up]), *map(run_id, view.parents)]),
         "stream": await _stream(client, runs[0]) if runs else None,
-        "left_out": left_out(view),
         **_signalling(view),
         "batch": await batch(client, view),
-        "children": await children(client, view),
-        "gaps": None if "@" in target else await gaps(client, view.job, status.now),
+        "children": await children(client, listed),
+        "gaps": None if "@" in target else await gaps(client, view.job, status),
         "target": target,
         "command": shlex.join(["rota", "show", target]),
     }
 
 
+async def _states(client: Reader, targets: Sequence[str]) -> dict[str, str]:
+    """The states of the jobs and runs to which the page links."""
+    found = {}
+    for target in targets:
+        job_id, _, tick = target.partition("@")
+        with suppress(NotFound):  # its history is gone
+            found[target] = (await client.run(client.store.show(job_id, tick or None, 1))).state
+    return found
+
+
 async def _stream(client: Reader, run: Row) -> dict[str, Any]:
-    """The latest values of a run, each as a short text."""
+    """The latest values of a run, each as a short text.
+
+    Each value gets a line, unless they are the pieces of one text, such as the tokens of a language model. Such pieces
+    bring their own spaces.
+    """
     values, is_part = await client.latest_values(run, STREAMED)
     texts = [cut(value, 1000) if isinstance(value, str) else brief(value, 1000) for value in values]
-    return {"texts": texts, "is_part": is_part, "command": shlex.join(["rota", "tail", run_id(run)])}
+    pieces = all(isinstance(each, str) for each in values) and any(each != each.strip() for each in values)
+    command = shlex.join(["rota", "tail", run_id(run)])
+    return {"texts": texts, "lines": not pieces, "is_part": is_part, "command": command}
 
 
 STREAMED = 500
@@ -133,8 +101,8 @@ def _signalling(view: JobView) -> dict[str, str]:
     """
     runs = [*view.runs, *view.dead]
     steps = steps_of(view, runs[0]) if len(runs) == 1 else []
-    awaited = (name for step in steps if not step["ended_at"] for name in step["signals"] or ())
-    return {"receiver": run_id(runs[0]) if steps else "", "awaited": next(awaited, "")}
+    awaited = awaited_signals(view)
+    return {"receiver": run_id(runs[0]) if steps else "", "awaited": next(iter(awaited), "")}
 
 
 class Moment(NamedTuple):

@@ -13,6 +13,7 @@ from rota.cli.web.charts import STRIP, Bar, bars, strip
 from rota.cli.web.connections import FORECAST, Context, Desk, Query
 from rota.cli.web.filters import filled, keywords, limit_of, searched
 from rota.cli.web.formats import code, described, duration, plain
+from rota.cli.web.gaps import gaps_screen
 from rota.cli.web.job_screen import job
 from rota.cli.web.run_lists import runs, runs_form
 from rota.cli.web.screen import Screen
@@ -128,6 +129,7 @@ SCREENS = {
     "/load": Screen("Next 24 hours", "load.html", load, lambda _: {"names": JOB_FILTERS}),
     "/handlers": Screen("Handlers", "handlers.html", handlers, lambda _: {"known": ()}),
     "/job": Screen("Job", "job.html", job, listed=False),
+    "/gaps": Screen("Gaps", "gaps_screen.html", gaps_screen, listed=False),
     "/members": Screen("Members", "members.html", members, listed=False),
 }
 """The screens by their paths."""

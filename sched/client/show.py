@@ -62,8 +62,7 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
     if not steps:
         return view
     ticks = [run["scheduled_for"] for run in (*view.runs, *view.dead, *view.history)]
-    stored, signals, parents = yield _steps_and_parents(store, view.id, ticks)
-    view = replace(view, runs=[*map(_with_progress, view.runs)], steps=stored, signals=signals, parents=parents)
+    view = yield with_steps(store, replace(view, runs=[*map(_with_progress, view.runs)]))
     if runs := [(view.id, tick) for tick in (*ticks, *([view.job["scheduled_for"]] if view.job else ()))]:
         view = replace(view, late=(yield late_among(store, runs)))
     if store.tenant is not None:
@@ -80,12 +79,12 @@ def computable(store: Store, job: Row | None) -> Plan[Row | None]:
 
 
 @transaction(reads=True)
-def _steps_and_parents(
-    store: Store, job_id: str, ticks: Sequence[str]
-) -> Steps[tuple[list[Row], list[Row], list[Row]]]:
-    stored, signals = yield from shown(store, job_id, ticks).steps()
-    stored, parents = yield from family(store, job_id, stored)
-    return stored, signals, parents
+def with_steps(store: Store, view: JobView, skip: int = 0) -> Steps[JobView]:
+    """Adds to a view its parents, and the steps and signals that precede the latest `skip` ones."""
+    ticks = [run["scheduled_for"] for run in (*view.runs, *view.dead, *view.history)]
+    stored, signals, earlier = yield from shown(store, view.id, ticks, skip).steps()
+    stored, parents = yield from family(store, view.id, stored)
+    return replace(view, steps=stored, signals=signals, parents=parents, earlier=earlier)
 
 
 @transaction(reads=True)

@@ -604,11 +604,11 @@ class Statements(Protocol):
     def add_signal(self, job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdict]:
         """Stores a signal. If a sleeping run waits for it, wakes that run, at the commit at the latest."""
 
-    def latest_steps(self, job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], list[Row]]]:
+    def latest_steps(self, job_id: str, ticks: Sequence[str], skip: int = 0) -> Steps[tuple[list[Row], list[Row]]]:
         """The latest steps of the runs that are scheduled for `ticks`, and the latest signals of their job.
 
         Each list has at most 100 rows (SHOWN), the oldest first. A large result or value is None, and the column
-        `bytes` has its size.
+        `bytes` has its size. Each list leaves out its latest `skip` rows.
         """
 
     def forget_steps(self, key: RunKey, names: Sequence[str], *, give_back: bool) -> Steps[None]:

@@ -349,6 +349,7 @@ class JobView:
     parents: up to 20 runs that have called the job, each with its job_id and scheduled_for, and the step_name of its call.
     clean_up: the id of the `on_cancel` job for its latest cancelled run. None if there is none.
     late: those of these runs that have missed their deadline, with the fields that the status has for them, except `ended`.
+    earlier: has `steps` if the job has earlier steps than the listed ones, and `signals` if it has earlier signals.
     """
 
     id: str
@@ -363,6 +364,7 @@ class JobView:
     parents: list[Row] = field(default_factory=list)
     clean_up: str | None = None
     late: list[Row] = field(default_factory=list)
+    earlier: list[str] = field(default_factory=list)
 
     @property
     def state(self) -> str:
@@ -378,6 +380,6 @@ class JobView:
         return str(self.history[0]["outcome"]) if self.history else "unknown"
 
     def to_json(self) -> Row:
-        """The keys are id, state, job, runs, dead and history, and needs, steps, signals, order, parents, clean_up and late if it has any."""
-        rare = {"needs", "steps", "signals", "order", "parents", "clean_up", "late"}
+        """The keys are id, state, job, runs, dead and history, and needs, steps, signals, order, parents, clean_up, late and earlier if it has any."""
+        rare = {"needs", "steps", "signals", "order", "parents", "clean_up", "late", "earlier"}
         return {"id": self.id, "state": self.state} | {k: v for k, v in asdict(self).items() if k not in rare or v}

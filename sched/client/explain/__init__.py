@@ -11,7 +11,7 @@ from itertools import islice
 
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import key_or_run, split_run
-from rota.sched.client.explain.ended import PLAIN, dead, forgotten, past, redrive_of
+from rota.sched.client.explain.ended import PLAIN, dead, forgotten, past, redrive_of, with_clean_up
 from rota.sched.client.explain.findings import Finding, do, run_id, say, trouble
 from rota.sched.client.explain.live import full_gates, is_stopped, of_run, stuck_before
 from rota.sched.client.explain.needs import of_member, of_waiter, with_dead_member
@@ -169,9 +169,19 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
     if len(view.dead) == 1 and view.parents and redrive_of(view.dead[0]) is not None:
         own, better = dead(view.dead[0]), (yield from _of_dead_child(store, view))
         reasons = [better if each == own else each for each in reasons]
+    reasons = yield from _with_clean_up(store, view, reasons)
     reasons += yield from _of_members(store, view, status)
     reasons += yield from _of_children(store, view, status)
     return view, [*map(in_words, reasons)]
+
+
+def _with_clean_up(store: Store, view: JobView, reasons: list[Finding]) -> Plan[list[Finding]]:
+    """Adds to the finding that names a job's clean-up how that clean-up has fared."""
+    if view.clean_up:
+        with suppress(NotFound):
+            clean_up = yield from _judged(store, (yield store.show(view.clean_up, None, 1)))
+            return [with_clean_up(each, clean_up) if each.code == "clean_up" else each for each in reasons]
+    return reasons
 
 
 def _of_dead_child(store: Store, view: JobView) -> Plan[Finding]:

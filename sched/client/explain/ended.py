@@ -94,6 +94,14 @@ def past(view: JobView, status: StatusView, job: Row | None) -> Iterator[Finding
         yield Finding("clean_up", say("clean_up", job=view.clean_up), do("show", target=view.clean_up))
 
 
+def with_clean_up(finding: Finding, clean_up: JobView) -> Finding:
+    """Adds the state of a clean-up to the finding that names it. A dead one comes with its error and its remedy."""
+    if not clean_up.dead:
+        return finding._replace(facts=finding.facts + say("clean_up_state", state=clean_up.state))
+    death = dead(clean_up.dead[0])
+    return Finding("dead_clean_up", finding.facts + say("dead_clean_up") + death.facts, death.remedy)
+
+
 def _without_backfilled(view: JobView) -> list[Row]:
     """The ended runs, without those whose tick a backfill has run again."""
     seen, found = {run["scheduled_for"] for run in (*view.runs, *view.dead) if run.get("backfill")}, []

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from rota.sched.base.durations import shifted
 from rota.sched.base.ids import RunKey, id_range
 from rota.sched.base.storable import loads
-from rota.sched.model.steps import CANCELLED, NewSignal, Signalled, Step, Wait, signalled
+from rota.sched.model.steps import CANCELLED, SHOWN, NewSignal, Signalled, Step, Wait, signalled
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import drop_children
 from rota.sched.store.transaction import Steps, Transaction, transaction
@@ -166,9 +166,18 @@ def send_signal(
 
 
 @transaction(reads=True)
-def shown(store: Store, job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], list[Row]]]:
-    """The steps and the signals for a job's view. A call that has failed or was cancelled appears as a step."""
-    found, signals = yield from store.latest_steps(job_id, ticks)
+def shown(
+    store: Store, job_id: str, ticks: Sequence[str], skip: int = 0
+) -> Steps[tuple[list[Row], list[Row], list[str]]]:
+    """The steps and the signals for a job's view, and which of these two lists have earlier rows.
+
+    A call that has failed or was cancelled appears as a step. Each list leaves out its latest `skip` stored rows.
+    """
+    found, signals = yield from store.latest_steps(job_id, ticks, skip)
+    earlier = []
+    if SHOWN in {len(found), len(signals)}:
+        following = yield from store.latest_steps(job_id, ticks, skip + SHOWN)
+        earlier = [name for name, rows in zip(("steps", "signals"), following, strict=True) if rows]
     done = {(row["scheduled_for"], row["step_name"]) for row in found if row["ended_at"]}
     steps = []
     for row in found:
@@ -183,7 +192,7 @@ def shown(store: Store, job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[R
         for row in rows:
             row[name] = row[name] and loads(row[name])
     yield from _add_requests(store, job_id, [row for row in steps if row["signals"]])
-    return steps, signals
+    return steps, signals, earlier
 
 
 def _add_requests(store: Store, job_id: str, waits: Sequence[Row]) -> Steps[None]:

@@ -224,19 +224,21 @@ def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) ->
     return "sent"
 
 
-def _latest(table: sa.Table, names: str, large: str, where: Any, *order: Any) -> Steps[list[Row]]:
+def _latest(table: sa.Table, names: str, large: str, where: Any, *order: Any, skip: int) -> Steps[list[Row]]:
     size = sa.func.length(table.c[large])
     special = {large: sa.case((size <= SHOWN_BYTES, table.c[large])), "bytes": size, "key": _g.signal_key}
     columns = (special[name] if name in special else table.c[name] for name in names.split())
-    rows = yield Query(sa.select(*columns).where(where).order_by(*(each.desc() for each in order)).limit(SHOWN))
+    latest = sa.select(*columns).where(where).order_by(*(each.desc() for each in order))
+    rows = yield Query(latest.limit(SHOWN).offset(skip))
     return [dict(zip(names.split(), row, strict=True)) for row in reversed(rows)]
 
 
-def latest_steps(job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], list[Row]]]:
+def latest_steps(job_id: str, ticks: Sequence[str], skip: int = 0) -> Steps[tuple[list[Row], list[Row]]]:
     mine = (_s.job_id == job_id) & _s.scheduled_for.in_(ticks)
-    steps = yield from _latest(t.step, STEP_COLUMNS, "result", mine, _s.ended_at.is_(None), _s.scheduled_for, _s.number)
+    order = _s.ended_at.is_(None), _s.scheduled_for, _s.number, _s.step_name
+    steps = yield from _latest(t.step, STEP_COLUMNS, "result", mine, *order, skip=skip)
     mine = (_g.job_id == job_id) & (_g.scheduled_for.is_(None) | _g.scheduled_for.in_(ticks))
-    signals = yield from _latest(t.signal, SIGNAL_COLUMNS, "value", mine, _g.sent_at)
+    signals = yield from _latest(t.signal, SIGNAL_COLUMNS, "value", mine, _g.sent_at, _g.signal_key, skip=skip)
     return [step | {"signals": step["signals"] and json.loads(step["signals"])} for step in steps], signals
 
 

@@ -117,8 +117,9 @@ def test_every_screen_fits_a_phone_and_passes_axe(fleet, console, browser, theme
         "/do?rows=dead&all=yes&do=redrive",
         "/handlers?handler=fail",
         "/members?id=batch&state=dead",
+        "/gaps?id=hourly",
     ]
-    paths = dict.fromkeys([*(each for each in ALL if each not in {"/job", "/members"}), *SCREENS, *jobs, *others])
+    paths = dict.fromkeys([*(each for each in ALL if ALL[each].listed), *SCREENS, *jobs, *others])
     try:
         script, missing = axe.script(Path(__file__).parents[3]).read_text(), None
     except Missing as error:

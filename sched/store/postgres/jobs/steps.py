@@ -172,14 +172,16 @@ delete from rota.signal where {_TAKEN} and not %(all)s and start is null
 def _latest(table: str, names: str, large: str, where: str, order: str) -> str:
     size = f"octet_length({large}::text)"
     special = _AS_TEXT | {large: f"case when {size} <= {SHOWN_BYTES} then {large}::text end", "bytes": size}
-    rows = f"select * from rota.{table} where job_id = %(id)s {where} order by ({order}) desc limit {SHOWN}"
+    rows = f"select * from rota.{table} where job_id = %(id)s {where} order by ({order}) desc limit {SHOWN} offset %(skip)s"
     return f"select {', '.join(special.get(name, name) for name in names.split())} from ({rows}) x order by ({order})"
 
 
 _OF_TICKS = "scheduled_for = any(%(ticks)s::timestamptz[])"
-LATEST_STEPS = _latest("step", STEP_COLUMNS, "result", f"and {_OF_TICKS}", "ended_at is null, scheduled_for, number")
+LATEST_STEPS = _latest(
+    "step", STEP_COLUMNS, "result", f"and {_OF_TICKS}", "ended_at is null, scheduled_for, number, step_name"
+)
 LATEST_SIGNALS = _latest(
-    "signal", f"{SIGNAL_COLUMNS} json_order", "value", f"and (scheduled_for is null or {_OF_TICKS})", "sent_at"
+    "signal", f"{SIGNAL_COLUMNS} json_order", "value", f"and (scheduled_for is null or {_OF_TICKS})", "sent_at, key"
 )
 
 _KEPT = """coalesce((select true from rota.run r where r.job_id = k.job_id and {0} limit 1),
@@ -283,8 +285,8 @@ def add_signal(job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdic
     return first_value(add, [job_id, tick, *signal, order_of(signal.value)])
 
 
-def latest_steps(job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], list[Row]]]:
-    which = {"id": job_id, "ticks": list(ticks)}
+def latest_steps(job_id: str, ticks: Sequence[str], skip: int = 0) -> Steps[tuple[list[Row], list[Row]]]:
+    which = {"id": job_id, "ticks": list(ticks), "skip": skip}
     steps = [dict(zip(STEP_COLUMNS.split(), row, strict=True)) for row in (yield Query(LATEST_STEPS, which))]
     signals = []
     for *row, order in (yield Query(LATEST_SIGNALS, which)):
