@@ -10,6 +10,7 @@ from rota.cli.web.connections import Context, Desk, Query
 from rota.cli.web.filters import filled, keywords, searched
 from rota.cli.web.find import find
 from rota.cli.web.formats import duration
+from rota.cli.web.gaps import gaps_screen
 from rota.cli.web.job_screen import job
 from rota.cli.web.paging import Rows, read_page, slice_of
 from rota.cli.web.run_lists import runs, runs_form
@@ -87,6 +88,7 @@ SCREENS = {
     "/find": Screen("Search", "find.html", find, lambda _: {}, listed=False),
     "/spike": Screen("Schedules of a minute", "spike.html", spike, listed=False),
     "/job": Screen("Job", "job.html", job, listed=False),
+    "/gaps": Screen("Gaps", "gaps_screen.html", gaps_screen, listed=False),
     "/members": Screen("Members", "members.html", members, listed=False),
 }
 """The screens by their paths."""

@@ -33,6 +33,7 @@ def test_a_message_without_a_run_does_not_degrade_the_status(way, how):
     way.house.claim(way.scheduler)
     report(way, ready=1)
     assert way.client.status().degraded == ["no_consumers"]
+    assert way.client.status().problem("no_consumers")[0].endswith("but no worker (queue mial)")
     if how == "cancel":
         way.client.cancel(job)
     elif how == "move":

@@ -170,3 +170,18 @@ def test_the_causes_of_many_dead_runs_are_lower_bounds_and_lead_to_older_ones(pl
         assert len(jobs_in(get(link(older, "10")))) == 10
         counted = [re.search(r"At least ([\d,]+) dead runs", each)[1] for each in (first, older)]
         assert sum(int(each.replace(",", "")) for each in counted) == 25_000
+
+
+LATE = """
+insert into rota.late (id, job_id, scheduled_for, deadline_at, handler, queue, ticks, overdue, reported_at)
+select gen_random_uuid(), gen_random_uuid(), now(), now(), 'send', 'mail', 1, false, now() from generate_series(1, {})
+"""
+
+
+@on(POSTGRES)
+@pytest.mark.parametrize(("late", "shown", "words"), [(7, 7, "7 late runs"), (101, 100, "At least 100 late runs")])
+def test_the_first_screen_has_the_late_runs_and_says_if_there_may_be_more(place, late, shown, words):
+    place.sql(LATE.format(late))
+    with reader(place.url) as get:
+        first = get("/")
+    assert (first.count("missed its deadline"), f"<summary>{words} in all" in first) == (shown, True)

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from rota.sched.base.ids import new_job_id
 from rota.sched.timing import load as timing
-from rota.sched.timing.load import MINUTES, Planned, load
+from rota.sched.timing.load import MINUTES, Planned, firing, load
 from rota.sched.timing.schedule import cron, every, rrule
 from rota.sched.timing.ticks import fires, next_tick
 
@@ -131,3 +131,14 @@ def test_a_month_takes_bounded_work_and_keeps_its_monthly_spike(monkeypatch):
 def test_the_load_counts_each_kind_of_schedule(schedule, expected):
     day = load(planned(schedule), START, 0)
     assert sum(day.due) == sum(each[schedule.text()] for each in day.causes) == expected
+
+
+def test_the_schedules_of_a_minute_are_those_that_its_load_counts():
+    jittered = [cron("0 3 * * *", jitter="10m")] * 40
+    jobs = planned(*jittered, cron("0 * * * *"), every("7m"), every("1m", max_runs=182), cron("0 0 1 1 *"))
+    day = load(jobs, START, 0)
+    for minute in (0, 1, *range(179, 192), MINUTES - 1):
+        at = START + timedelta(minutes=minute)
+        assert len(firing(jobs, START, at)) == day.due[minute]
+        assert {text: len(firing(jobs, START, at, text)) for text in day.causes[minute]} == day.causes[minute]
+    assert firing(jobs, START, START + timedelta(hours=23)) == [jobs[40].job_id]
