@@ -29,7 +29,8 @@ LIMIT = {"limit": count(f"List at most this many entries. Default: {SHOWN}.")}
         **OF_JOBS,
         **LIMIT,
         "state": text(
-            "Only jobs in this state: paused, or scheduled (all others). With waiting, only those behind an order key.",
+            "Only jobs in this state: paused, or scheduled (all others). With waiting, only those behind an order key. "
+            "With due, only those whose time has come.",
             "STATE",
         ),
         "schedules": flag("--schedules", "Only schedules, without the jobs that run once."),
@@ -100,6 +101,8 @@ def dead(client: Client, limit: int | None, *, causes: bool, **which: Any) -> No
     """
     found = (client.causes if causes else client.dead)(limit=limit or SHOWN + 1, **keywords(which))
     _print(client, which, "cause" if causes else "dead", found, limit)
+    if since := found.searched_since:
+        output.complain(f"this counts only the runs that died since {since}: for older ones, pass --until {since}")
 
 
 def _few_filters(which: Mapping[str, Any], flag_name: str) -> dict[str, Any]:

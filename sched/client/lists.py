@@ -54,29 +54,36 @@ class Listing[T]:
     """
 
     def __init__(self, kind: RowKind, which: Filter, day: str | None = None) -> None:
-        self._kind = kind
-        self._which = which
+        self.kind = kind
+        self.which = which
         self._day = day
         self.ended = False
         self.searched_since: str | None = None
 
     def next_page(self, store: Store) -> Plan[Sequence[T]]:
-        """Reads the rows of the next page. Dead and ended runs get a `state`, as live runs have."""
-        if self._which.after is None:
-            self._which = yield from by_task_name(store, self._which, unannounced=True)
-        page: Page = yield store.find(self._kind, self._which)
-        self._which = replace(self._which, after=page.after)
-        self.ended, self.searched_since = page.after is None, page.since
+        """Reads the rows of the next page. A `recent` list has only one."""
+        if self.which.after is None:
+            self.which = yield from by_task_name(store, self.which, unannounced=True)
+        page = yield from read_page(store, self.kind, self.which)
+        self.which = replace(self.which, after=page.after)
+        self.ended = page.after is None or self.which.recent
+        self.searched_since = page.since if self.kind in {"dead", "cause", "history"} else None
         if self.ended and self._day and self._day not in {each["day"] for each in (yield from history_days(store))}:
             raise NotFound(f"there is no history of {self._day}: `rota export --list` shows the days that are kept")
         rows: list[Any] = page.rows
-        if self._kind in {"dead", "history"}:
-            return [row | {"state": row.get("outcome", "dead")} for row in rows]
         return rows
 
     def whole(self, store: Store, row: Any) -> Plan[Any]:
         """Returns a row with the large arguments that its page has omitted. None if the row has left the list."""
-        return (yield transaction(reads=True)(whole)(store, self._kind, row))
+        return (yield transaction(reads=True)(whole)(store, self.kind, row))
+
+
+def read_page(store: Store, kind: RowKind, which: Filter) -> Plan[Page]:
+    """Reads a page. Dead and ended runs get a `state`, as live runs have."""
+    page: Page = yield store.find(kind, which)
+    if kind in {"dead", "history"}:
+        return page._replace(rows=[row | {"state": row.get("outcome", "dead")} for row in page.rows])
+    return page
 
 
 def by_task_name[S: "Selection"](store: Store, which: S, *, unannounced: bool = False) -> Plan[S]:
@@ -104,7 +111,7 @@ class _Search:
 
     @property
     def searched_since(self) -> str | None:
-        """The earliest time that a `recent` search of history covered, if it omitted older runs.
+        """The earliest time that a `recent` search of ended or dead runs covered, if it omitted older runs.
 
         Set with the first row.
         """

@@ -68,7 +68,7 @@ class ReadMethods(Base):
     def jobs(
         self,
         *,
-        state: JobState | Literal["waiting"] | None = None,
+        state: JobState | Literal["waiting", "due"] | None = None,
         limit: int | None = None,
         recent: bool = False,
         **which: Unpack[JobKeywords],
@@ -82,11 +82,10 @@ class ReadMethods(Base):
 
         Args:
             state: only jobs in this state. "waiting" selects the jobs that wait behind others of their order key.
-                "paused" also lists claimed jobs that are paused, but not those that only their queue holds up.
+                "due" selects those whose time has come. "paused" also lists claimed jobs that are paused, but not those that only their queue holds up.
                 Such a row has the `scheduled_for` of its run as its `created_at`.
             limit: read only this many rows. They then come by due time, or with `order_key` in the order of that line.
-            recent: search only about 20,000 rows, usually the latest, to save time in a large store.
-                It is ignored with `job`. On Postgres, `jobs` also ignores it with `order_key`.
+            recent: test only about 20,000 rows, usually those that are due first, to save time in a large store.
             queue, handler, tenant, order_key: only jobs with these values.
             job: only this job, by id, name or job key.
             arg: only jobs with these arguments, by name. They are compared as text, so "7" finds the number 7, too.
@@ -187,8 +186,8 @@ class ReadMethods(Base):
             day: list the history of this day (UTC), such as "2026-11-30", as `rota export` does. The iterator raises NotFound if
                 Rota does not keep that day, or deletes it meanwhile.
             limit: read only this many rows. The latest run then comes first, but sleeping runs come last.
-            recent: as for `jobs`. With `until`, search the latest runs before that time. If the search has omitted
-                older history, `searched_since` of the iterator is the earliest time that it covered.
+            recent: test only about 20,000 runs, usually the latest, or the latest before `until`. If the search has stopped
+                before it had `limit` ended or dead runs, `searched_since` of the iterator is the earliest time that it covered.
             error: only runs with this text in their stored reason, their errors or their backfill note. Case does not matter.
             backfilled: True selects only the runs of backfills, and False only the others.
             awaits: only runs with a wait that this signal would end now. A dead or ended run is judged at its end.
@@ -207,8 +206,8 @@ class ReadMethods(Base):
     def causes(self, *, limit: int | None = None, **which: Unpack[RunKeywords]) -> Listing[CauseRow]:
         """Groups the latest 20,000 dead runs by queue, handler and cause, as `rota dead --causes` does.
 
-        The cause of the latest death comes first. It takes the filters of `runs`, and returns at most `limit` causes. Without
-        `queue`, Postgres reads an equal share of the 20,000 from each queue, but at least 100.
+        The cause of the latest death comes first. It takes the filters of `runs`, and returns at most `limit` causes. If there are
+        older dead runs, `searched_since` of the iterator is the earliest time that it covered. Pass it as `until` to go on.
         """
         return lists.of_causes(which, limit)
 

@@ -4,9 +4,11 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from rota.sched.base.arguments import check_text
 from rota.sched.client import lists
 from rota.sched.client.plans import Plan
-from rota.sched.store.views import Row, RowKind
+from rota.sched.model.filters import LONGEST
+from rota.sched.store.views import Page, Row, RowKind
 lazy from rota.sched.store.protocol import Store
 
 
@@ -33,10 +35,21 @@ class Count(NamedTuple):
     exact: bool
 
 
-def _listing(kind: RowKind, which: Mapping[str, Any], state: str | None, limit: int) -> lists.Listing[Any]:
+def _step(store: Store, listing: lists.Listing[Any], after: str | None, *, count: bool = False) -> Plan[Page]:
+    if after is not None:
+        check_text(after, "after", LONGEST)
+    which = yield from lists.by_task_name(store, listing.which, unannounced=True)
+    return (yield from lists.read_page(store, listing.kind, replace(which, after=after, count=count)))
+
+
+def _found(page: Page) -> Found:
+    return Found(page.rows, page.after, page.searched > 0, page.since, page.searched)
+
+
+def _listing(kind: RowKind, which: Mapping[str, Any], state: str | None, limit: int | None) -> lists.Listing[Any]:
     if kind in {"job", "schedule"}:
-        return lists.of_jobs(kind, which, state, limit, recent=False)
-    return lists.of_runs(which, "dead" if kind == "dead" else state, limit, recent=False, history=kind == "history")
+        return lists.of_jobs(kind, which, state, limit, recent=True)
+    return lists.of_runs(which, "dead" if kind == "dead" else state, limit, recent=True, history=kind == "history")
 
 
 def search(  # noqa: PLR0913 - the fields of the request
@@ -49,14 +62,15 @@ def search(  # noqa: PLR0913 - the fields of the request
     after: str | None = None,
 ) -> Plan[Found]:
     """Returns the next rows that match a user's keywords. Raises UsageError for an invalid argument."""
-    listing = _listing(kind, which, state, limit)
-    listing._which = replace(listing._which, page=limit, limit=None, after=after and after.replace("_", " "))  # noqa: SLF001
-    rows = yield from listing.next_page(store)
-    following = listing._which.after  # noqa: SLF001
-    return Found([*rows], following and following.replace(" ", "_"))
+    return _found((yield from _step(store, _listing(kind, which, state, limit), after)))
 
 
 def count(store: Store, kind: RowKind, which: Mapping[str, Any], *, state: str | None = None) -> Plan[Count]:
-    """Counts the rows that match a user's keywords. Raises UsageError for an invalid argument."""
-    found = yield from search(store, kind, which, state=state, limit=1000)
-    return Count(len(found.rows), found.after is None)
+    """Counts the rows that match a user's keywords, as far as one step gets. Raises UsageError for an invalid argument."""
+    page = yield from _step(store, _listing(kind, which, state, None), None, count=True)
+    return Count(len(page.rows) if page.matches is None else page.matches, page.after is None)
+
+
+def causes(store: Store, which: Mapping[str, Any], *, after: str | None = None) -> Plan[Found]:
+    """Groups the dead runs of one step by their causes. If the result has an `after`, older dead runs are left for the next step."""
+    return _found((yield from _step(store, lists.of_causes(which, None), after)))

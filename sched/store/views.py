@@ -20,7 +20,7 @@ job: jobs that have not ended, by due time.
 schedule: those of them that have a schedule.
 run: live runs, the latest claim first.
 dead: dead runs, the latest death first.
-cause: the causes of the latest deaths, by queue and handler (`causes`).
+cause: the causes of the deaths in one step of a search, by queue and handler (`causes`).
 history: ended runs, the latest end first.
 day: days of history up to today, the oldest first. Each has estimates of its `rows` and `bytes`, and `goes_at`, the time when
 it is dropped, which is None for a table that someone has detached.
@@ -32,7 +32,7 @@ ended_schedule: schedules that have ended, the latest end first. The filter has 
 
 
 RECENT = 20_000
-"""A search with `Filter.recent` covers about this many rows of each kind."""
+"""One step of a search (`Filter.recent`) tests this many rows."""
 
 _JOB = (
     "id name handler queue tenant submitter args schedule policy scheduled_for next_run_at runs_left held paused paused_reason"
@@ -67,8 +67,8 @@ SIGNAL_COLUMNS = "scheduled_for signal_name value bytes key sent_at sent_by take
 
 JobState = Literal["scheduled", "paused"]
 JOB_STATES: tuple[JobState, ...] = get_args(JobState)
-LISTED_JOB_STATES = (*JOB_STATES, "waiting")
-"""A list can also select the scheduled jobs that are `waiting` behind other jobs of their order key."""
+LISTED_JOB_STATES = (*JOB_STATES, "waiting", "due")
+"""A list can also select the scheduled jobs that are `waiting` behind other jobs of their order key, or that are `due`."""
 
 
 class JobRow(TypedDict):
@@ -269,7 +269,9 @@ class Filter(Selection):
     page: read a list without a limit in pages of at most this many rows. The store chooses an order in which no row moves. A store
     that ignores this field returns all rows in one page.
     after: the `after` of the previous page.
-    recent: search only the latest rows, about RECENT of them, which takes a bounded time. With `until`, only those before it.
+    recent: take one step of a search, which tests at most about RECENT rows and so takes a bounded time. The page has an `after`
+    unless the list has ended. Raises UsageError for an `after` that the store cannot have returned.
+    count: with `recent`, count the matches of the step instead of listing them.
     """
 
     state: str | None = None
@@ -279,6 +281,7 @@ class Filter(Selection):
     page: int | None = None
     after: str | None = None
     recent: bool = False
+    count: bool = False
     limit: int | None = 50
     asks: bool = False
 
@@ -321,12 +324,16 @@ class Page(NamedTuple):
     """A list of rows.
 
     after: an opaque marker of the next page. None on the last page. An earlier page can be empty.
-    since: a search of recent rows covers the runs that ended after this time. None if there are no earlier ones.
+    searched: the number of rows that a step has tested, if it has used up its budget before it had `limit` rows. Otherwise 0.
+    since: the time that such a step has reached. None if the list is not ordered by a time.
+    matches: the result of `Filter.count`. It is a lower bound if the page has an `after`.
     """
 
     rows: list[Row]
     after: str | None = None
     since: str | None = None
+    searched: int = 0
+    matches: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

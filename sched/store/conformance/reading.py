@@ -11,7 +11,7 @@ from rota.sched.model.dead import DeadFilter
 from rota.sched.model.edits import Pause
 from rota.sched.model.names import HandlerRow
 from rota.sched.store.conformance.testbed import House
-from rota.sched.store.views import Filter, RowKind
+from rota.sched.store.views import Filter, Row, RowKind
 from rota.sched.timing.schedule import Once, every
 lazy from rota.sched.store.common.find_job import job_by_prefix
 
@@ -208,6 +208,12 @@ def test_maintenance_creates_days_ahead_and_records_the_retention_time(house: Ho
     assert {check.name: check.state for check in house.run(house.store.checkup())}["history"] == "ok"
 
 
+def _in_steps(house: House, kind: RowKind, after: str | None = None, **which: Any) -> list[Row]:
+    """All rows of a search that lists one row in each step."""
+    page = house.run(house.store.find(kind, Filter(recent=True, limit=1, after=after, **which)))
+    return page.rows + (_in_steps(house, kind, page.after, **which) if page.after else [])
+
+
 def test_a_search_of_recent_rows_finds_what_a_full_one_finds(house: House) -> None:
     scheduler, worker, job = house.join(), house.join("worker"), house.job(when=every(3600), name="hourly")
     house.submit(job, *(house.job(args=f'{{"n":{n}}}', queue=("mail", "slow")[n % 2]) for n in range(8)))
@@ -222,9 +228,12 @@ def test_a_search_of_recent_rows_finds_what_a_full_one_finds(house: House) -> No
     for kind in ("job", "run", "dead", "history"):
         full = house.find(kind)
         assert full
-        assert house.find(kind, recent=True) == full
-        for which in ({"queue": "slow"}, {"args": {"n": "3"}}, {"until": house.now()}, {"since": house.now()}):
-            assert house.find(kind, recent=True, **which) == house.find(kind, **which)
+        assert sorted(house.find(kind, recent=True), key=str) == sorted(full, key=str)
+        periods: list[Row] = [{"until": house.now()}, {"since": house.now()}]
+        for which in (*periods, {"queue": "slow"}, {"args": {"n": "3"}}, {"search": "3"}, {"search": "OUR"}):
+            assert sorted(_in_steps(house, kind, **which), key=str) == sorted(house.find(kind, **which), key=str)
+            counted = house.run(house.store.find(kind, Filter(recent=True, count=True, limit=None, **which)))
+            assert (counted.matches, counted.after) == (len(house.find(kind, **which)), None)
     assert len(house.find("history", recent=True, error="broken")) == 4
     ids = [run.key.job_id for run in begun]
     assert {row["job_id"] for row in house.find("history", jobs=ids, limit=1)} == {ids[n] for n in (0, 2, 3, 5)}

@@ -70,7 +70,7 @@ lazy from rota.sched.store.postgres.jobs import (
 )
 lazy from rota.sched.store.postgres.jobs.changes import wake_at_commit
 lazy from rota.sched.store.postgres.migrate import upgrade, upgrade_sql
-lazy from rota.sched.store.postgres.reading import doctor, latest_rows, lists
+lazy from rota.sched.store.postgres.reading import doctor, lists, names
 lazy from rota.sched.store.postgres.search_path import keep_search_path, search_path_checks
 lazy from rota.sched.store.postgres.upkeep import events, housekeeping, members, overdue, recipients, sweep
 lazy from rota.sched.store.user_writes import Patience, Write
@@ -482,8 +482,8 @@ class PostgresStore(Base):
 
     follow = method(lambda: notifications.follow)
 
-    tenants = static(lambda: latest_rows.tenants)
-    keys_of = static(lambda: latest_rows.keys_of)
+    tenants = static(lambda: names.tenants)
+    keys_of = static(lambda: names.keys_of)
 
     checkup = method(lambda: doctor.checkup)
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.base import storable
-from rota.sched.base.durations import rfc3339, seconds_between, shifted
+from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS, RunKey
 from rota.sched.base.version import __version__
@@ -24,6 +24,7 @@ from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.limits.find_turns import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines
 from rota.sched.store.common.overdue import LISTED
+from rota.sched.store.common.search import NEVER, cursor, read_cursor, result
 from rota.sched.store.pauses import StoredPause
 from rota.sched.store.sql import pauses
 from rota.sched.store.sql import tables as t
@@ -49,6 +50,7 @@ _JSON: dict[str, Callable[[str], Any]] = {
 """The columns that hold JSON text, each with the function that reads it."""
 _PAST = tuple(outcome for outcome in OUTCOMES if outcome != "dead")
 _STATES = {"run": STATES, "dead": ("dead",), "history": _PAST}
+_PAUSED_QUEUES = sa.select(t.queue.c.queue).where(t.queue.c.paused)
 _PAGED = {
     **dict.fromkeys(("job", "schedule"), ("id",)),
     "run": ("job_id", "scheduled_for"),
@@ -64,26 +66,21 @@ def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     if which.job is not None:
         which = replace(which, job=(yield from find_job(store, which.job, prefer=which.tenant)))
     if kind == "cause":
-        dead = yield from store.rows("dead", replace(which, recent=True, limit=RECENT))
+        dead = yield from _step(store, "dead", replace(which, limit=None))
         names = ("queue", "handler", "reason", "died_at")
-        return Page(causes(map(itemgetter(*names), dead), exact=True)[: which.limit])
+        return dead._replace(rows=causes(map(itemgetter(*names), dead.rows), exact=True)[: which.limit])
     if kind in {"timeline", "ended_schedule"}:
         return (yield from (_timeline if kind == "timeline" else _ended_schedules)(which))
     if which.day is not None:
         return (yield from _page(store, which.day, which.after or ""))
-    if which.page is not None:
-        return (yield from _listed(store, kind, which))
-    older = []
-    if which.recent and which.job is None and which.jobs is None and kind == "history":
-        ends = _latest(kind, which).with_only_columns(t.run.c.ended_at)
-        older = yield Query(ends.offset(RECENT).limit(1))
-    return Page((yield from store.rows(kind, which)), since=older[0][0] if older else None)
+    if which.page is not None or (which.recent and which.jobs is None):
+        return (yield from (_step if which.recent else _listed)(store, kind, which))
+    return Page((yield from store.rows(kind, which)))
 
 
 @transaction(reads=True)
 def tenants(kind: RowKind, most: int) -> Steps[list[str]]:
-    column = (t.job if kind in {"job", "schedule"} else t.run).c.tenant
-    tenant = _latest(kind, Filter()).with_only_columns(column).limit(RECENT).subquery().c.tenant
+    tenant = (t.job if kind in {"job", "schedule"} else t.run).c.tenant
     rows = yield Query(sa.select(tenant).distinct().where(tenant.is_not(None)).order_by(tenant).limit(most))
     return [each for (each,) in rows]
 
@@ -93,7 +90,7 @@ def rows(store: Base, kind: RowKind, which: Filter) -> Steps[list[Row]]:
         return [*(yield from _listed(store, kind, which)).rows]
     found, ranks = list["Row"](), {job: n for n, job in enumerate(which.jobs)}
     for jobs in portions(ranks) if which.limit is None else ([job] for job in ranks):  # a limit counts for each job
-        some = replace(which, job=jobs[0] if len(jobs) == 1 else None, jobs=jobs, recent=False)
+        some = replace(which, job=jobs[0] if len(jobs) == 1 else None, jobs=jobs)
         found += (yield from _listed(store, kind, some)).rows
     return sorted(found, key=lambda row: ranks[row.get("job_id") or row["id"]])
 
@@ -101,8 +98,6 @@ def rows(store: Base, kind: RowKind, which: Filter) -> Steps[list[Row]]:
 def _table(kind: RowKind, which: Filter) -> Any:
     """The table that a list reads."""
     table: Any = t.job if kind in {"job", "schedule"} else t.run
-    if which.recent and which.job is None:
-        table = _latest(kind, which).limit(RECENT).subquery()
     if kind == "job" and which.state == "paused":
         return sa.union_all(sa.select(table), _paused_runs()).subquery()
     return table
@@ -142,12 +137,10 @@ def _by_due_time(c: Any) -> list[Any]:
     return [sa.case((c.next_run_at.is_(None), 1), else_=0), c.next_run_at, c.waits_for.desc()]
 
 
-def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
+def _conditions(store: Base, kind: RowKind, which: Filter, c: Any) -> Steps[list[Any]]:
+    """The conditions of a filter for the columns `c`. They can select too many rows, so `passing` checks each row again."""
     jobs = kind in {"job", "schedule"}
-    paused = {name for (name,) in (yield Query(sa.select(t.queue.c.queue).where(t.queue.c.paused)))}
-    c = _table(kind, which).c
-    at = _time(kind, c)
-    where = yield from chosen(c, at, which)
+    where = yield from chosen(c, _time(kind, c), which)
     where += [] if which.tick is None else [c.scheduled_for == which.tick]
     where += [] if which.jobs is None else [(c.id if jobs else c.job_id).in_(which.jobs)]
     where += [asks(c)] if which.asks else []
@@ -157,21 +150,38 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
         where.append(_ended(c) if kind == "history" else _state(c, which).in_(_STATES[kind]))
     if jobs and which.state == "waiting":
         where.append(t.job_is_waiting(c))
+    elif jobs and which.state == "due":
+        where += [~c.paused, c.waits_for.is_(None), c.next_run_at <= (yield from store.now())]
     elif which.state is not None:
-        held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
+        held = sa.or_(c.paused, c.queue.in_(_PAUSED_QUEUES)) if jobs else None
         where.append(_state(c, which) == which.state if held is None else held if which.state == "paused" else ~held)
-    order = _by_due_time(c) if jobs else [at.desc(), c.scheduled_for.desc()]
-    if kind == "run":
-        order = [c.state == "sleeping", c.claimed_at.desc(), c.scheduled_for.desc()]
-    if jobs and which.order_key is not None:
-        order = [sa.select(t.order_place.c.position).where(t.order_place.c.job_id == c.id).scalar_subquery()]
     # All databases agree on the lower case of ASCII.
     if which.error is not None and which.error.isascii() and kind != "dead":
         text = sa.func.lower(sa.func.coalesce(c.reason, "") + " " + sa.func.coalesce(c.errors, ""))
         spellings = dict.fromkeys((which.error, escaped(which.error)))
         where.append(sa.or_(*(text.contains(each.lower(), autoescape=True) for each in spellings)))
-    in_sql = not any((which.error, which.args, which.cause, which.awaits, which.search))
-    limit = which.limit if in_sql else None  # Python applies these filters, and then the limit
+    return where
+
+
+def _in_sql(which: Filter) -> bool:
+    """Whether the filter has no field that only Python can test."""
+    return not any((which.error, which.args, which.cause, which.awaits, which.search))
+
+
+def _position(c: Any) -> Any:
+    """The position of a job in the line of its order key."""
+    return sa.select(t.order_place.c.position).where(t.order_place.c.job_id == c.id).scalar_subquery()
+
+
+def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
+    jobs, c = kind in {"job", "schedule"}, _table(kind, which).c
+    where, at = (yield from _conditions(store, kind, which, c)), _time(kind, c)
+    order = _by_due_time(c) if jobs else [at.desc(), c.scheduled_for.desc()]
+    if kind == "run":
+        order = [c.state == "sleeping", c.claimed_at.desc(), c.scheduled_for.desc()]
+    if jobs and which.order_key is not None:
+        order = [_position(c)]
+    limit = which.limit if _in_sql(which) else None  # otherwise Python applies the filter, and then the limit
     keys = [c[name] for name in _PAGED[kind]]
     if which.page is not None:
         order, limit = [key.desc() for key in keys], which.page
@@ -183,12 +193,56 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     now = (yield from store.now()) if kind == "run" and rows else ""
     after = " ".join(getattr(rows[-1], key.name) for key in keys) if len(rows) == which.page else None
     rows = (yield from passing(rows, which, job=jobs, now=now))[: which.limit]
-    late = {row.id: each._asdict() for row, each in (yield from _overdue())} if jobs else {}
+    return Page((yield from _completed(kind, rows, now)), after)
+
+
+def _sort_key(kind: RowKind, which: Filter, c: Any) -> tuple[str, list[Any]]:
+    """The order of a search: the forms of its parts, as `read_cursor` takes them, and the parts."""
+    if kind in {"dead", "history"}:
+        return "tit", [c.ended_at, c.job_id, c.scheduled_for]
+    if kind == "run":
+        return "ntti", [sa.case((c.state == "sleeping", 0), else_=1), c.claimed_at, c.scheduled_for, c.job_id]
+    if which.order_key is not None:
+        return "ni", [sa.func.coalesce(_position(c), 0), c.id]
+    return "ti", [sa.func.coalesce(c.next_run_at, NEVER), c.id]
+
+
+def _step(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
+    """One step of a search. The database applies its conditions to the whole table, and Python tests the next RECENT rows."""
+    jobs, c = kind in {"job", "schedule"}, _table(kind, which).c
+    where, (forms, keys) = (yield from _conditions(store, kind, which, c)), _sort_key(kind, which, c)
+    if which.after is not None:
+        _, key = read_cursor(which.after, {"all": forms})
+        marks = tuple(int(part) if form == "n" else part for form, part in zip(forms, key, strict=True))
+        where += [sa.tuple_(*keys) > marks] if jobs else [keys[0] <= marks[0], sa.tuple_(*keys) < marks]
+    most = which.limit if which.limit and _in_sql(which) and not which.count else RECENT
+    columns = [*(c if which.whole and most == 1 else brief(c)), *([_late_result(c)] if kind == "history" else [])]
+    if which.count and _in_sql(which):
+        columns = [c.queue, c.tenant, c.order_key, c.handler]
+    select = sa.select(*columns, *(key.label(f"key_{n}") for n, key in enumerate(keys))).where(*where)
+    rows: list[Any] = yield Query(select.order_by(*(key if jobs else key.desc() for key in keys)).limit(most + 1))
+    stop = Page([])
+    if len(rows) > most:
+        last = rows[most - 1][-len(keys) :]
+        stop = Page([], cursor("all", last), last[0] if forms[0] == "t" and last[0] != NEVER else None, most)
+    now = (yield from store.now()) if kind == "run" else ""
+    rows = yield from passing(rows[:most], which, job=jobs, now=now)
+    if which.count:
+        return stop._replace(matches=len(rows))
+    rows = rows[: which.limit and which.limit + 1]
+    cursors = (cursor("all", row[-len(keys) :]) for row in rows)
+    return result([*zip(cursors, (yield from _completed(kind, rows, now)), strict=True)], which.limit, stop)
+
+
+def _completed(kind: RowKind, rows: Sequence[Any], now: str) -> Steps[list[Row]]:
+    """The rows of a list, with their columns from other tables."""
+    paused = {name for (name,) in (yield Query(_PAUSED_QUEUES))}
+    late = {row.id: each._asdict() for row, each in (yield from _overdue())} if kind in {"job", "schedule"} else {}
     own = yield from _pauses_of(kind, rows)
     facts = [
         {"queue_paused": row.queue in paused, **_pause_fields(pause)} for row, pause in zip(rows, own, strict=True)
     ]
-    return Page([_shown(kind, row, now, more, overdue=late) for row, more in zip(rows, facts, strict=True)], after)
+    return [_shown(kind, row, now, more, overdue=late) for row, more in zip(rows, facts, strict=True)]
 
 
 def _timeline(which: Filter) -> Steps[Page]:
@@ -240,17 +294,6 @@ def _overdue() -> Steps[list[tuple[Any, Expected]]]:
     found = sa.select(j.id, j.name, j.queue, j.paused, e.expect, e.since, e.overdue_at).join(t.job, j.id == e.job_id)
     late = found.where(e.overdue_at.is_not(None), j.id.in_(EXPECTING)).order_by(e.overdue_at, j.id)
     return [(row, Expected(*row[4:])) for row in (yield Query(late))]
-
-
-def _latest(kind: RowKind, which: Filter) -> Any:
-    """All rows of a kind, the latest first. Of the filter, only `until` and `tenant` apply."""
-    jobs = kind in {"job", "schedule"}
-    at = _time(kind, t.job.c if jobs else t.run.c)
-    where = [] if which.until is None else [at <= rfc3339(which.until)]
-    where += [] if which.tenant is None else [(t.job if jobs else t.run).c.tenant == which.tenant]
-    if jobs:
-        return sa.select(t.job).where(*[t.job.c.is_schedule] * (kind == "schedule"), *where).order_by(t.job.c.id.desc())
-    return sa.select(t.run).where(_state(t.run.c, which).in_(_STATES[kind]), *where).order_by(at.desc())
 
 
 def _state(c: Any, which: Filter) -> Any:

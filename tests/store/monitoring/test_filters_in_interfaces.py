@@ -125,6 +125,7 @@ class Sides:
         """A value for a filter, and the side that it selects."""
         values = self._fields("left") | {"job": self.ids["left"][kind], "arg": {"side": "left"}}
         values |= {
+            "search": "LEFT",
             "error": "LEFT 7",
             "cause": "left #",
             "since": self.between,

@@ -101,12 +101,6 @@ def test_a_schedule_with_several_runs_is_one_job(place, client, runs):
     assert (paused(client), client.status().jobs["paused"]) == ([job], 1)
 
 
-def test_a_search_of_the_recent_rows_finds_a_paused_job_among_many_runs(place, client, monkeypatch):
-    monkeypatch.setattr("rota.sched.store.postgres.reading.latest_rows.RECENT", 0)
-    client.pause(job := asleep(_Flow(place.house)).id)
-    assert paused(client, recent=True) == [job]
-
-
 def test_the_status_counts_a_woken_run_in_the_state_in_which_it_is_listed(place, client):
     client.signal(asleep(_Flow(place.house)).id, "go")
     assert [state for state, count in client.status().runs.items() if count] == [run["state"] for run in client.runs()]

@@ -4,7 +4,6 @@ import asyncio
 import html
 import re
 import time
-from datetime import UTC, datetime, timedelta
 
 import pytest
 from rota import AsyncClient, Client, after, every
@@ -22,7 +21,6 @@ from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
 from rota.sched.store.common.backfill import next_batch
 from rota.sched.store.postgres.jobs import needs
-from rota.sched.store.views import RECENT
 
 from tests.store.stores import POSTGRES, on, on_every_store
 from tests.waiting import until
@@ -235,34 +233,3 @@ def test_the_question_names_the_ticked_rows(place):
     question = text(page(place.url, "/do", f"do=cancel&rows=upcoming&row:{hourly}=scheduled"))
     assert ("Cancel 1 job" in question, "send hourly" in question, "send other" in question) == (True, True, False)
     assert "is not a row of a list" in page(place.url, "/do", f"do=cancel&rows=upcoming&row:{other[:8]}=scheduled")
-
-
-BURST = """
-insert into rota.history (ended_at, job_id, scheduled_for, outcome, queue, handler, args, attempt, losses, due_at)
-select at, gen_random_uuid(), at, 'succeeded', 'q', 'send', '{{}}', 1, 0, at
-from generate_series(0, 120000) n, lateral (select '{end}'::timestamptz - n * interval '5 ms' as at) x
-"""
-
-
-@pytest.mark.tier("rest")
-@on(POSTGRES)
-def test_a_search_reads_only_the_end_of_a_burst_of_runs(place):
-    sql, end, hour = place.house.bed.sql, datetime.now(UTC) - timedelta(days=400), timedelta(hours=1)
-    sql(
-        f"create table rota.history_burst partition of rota.history for values from ('{end - hour}') to ('{end + hour}')"
-    )
-    try:
-        sql(BURST.format(end=end))
-        with Client.open(place.url) as client:
-            for before in (end, end + 6 * hour, end + 1000 * hour, None):
-                found = client.runs(history=True, recent=True, limit=1, until=before)
-                assert len(list(found)) == 1
-                searched = (end - datetime.fromisoformat(found.searched_since)) / timedelta(milliseconds=5)
-                assert RECENT - 1 <= searched <= 2 * RECENT, before
-            spike = end - hour / 2  # no window can split runs of one instant
-            sql(f"update rota.history_burst set ended_at = '{spike}'")
-            found = client.runs(history=True, recent=True, limit=1, until=end)
-            assert len(list(found)) == 1
-            assert timedelta(0) < spike - datetime.fromisoformat(found.searched_since) <= timedelta(seconds=1)
-    finally:
-        sql("drop table rota.history_burst")

@@ -83,7 +83,7 @@ def test_a_recent_search_says_where_it_began(box, monkeypatch):
     monkeypatch.setattr(reading, "RECENT", 3)
     found = box.client.runs(history=True, recent=True)
     ends = [run["ended_at"] for run in box.client.runs(history=True, limit=4)]
-    assert ([run["ended_at"] for run in found], found.searched_since) == (ends[:3], ends[3])
+    assert ([run["ended_at"] for run in found], found.searched_since) == (ends[:3], ends[2])
 
 
 def test_a_list_reads_a_page_only_when_it_is_needed(box, monkeypatch):
@@ -242,16 +242,6 @@ def test_mypy_finds_a_misspelled_policy_filter_and_key(tmp_path):
     ]
     done = mypy("-c", "\n".join(lines), cwd=tmp_path)
     assert {int(line.split(":")[1]) for line in done.stdout.splitlines() if ": error:" in line} == {*range(3, 9), 11}
-
-
-def test_a_recent_search_of_jobs_covers_the_latest_before_until(box, monkeypatch):
-    monkeypatch.setattr(reading, "RECENT", 2)
-    until, latest = (
-        box.now,
-        sorted(box.client.jobs(), key=lambda job: job["id"])[-2:],
-    )  # ids of a millisecond have no order
-    box.client.submit_many(fine.call(n) for n in (5, 6))
-    assert (len(latest), numbers(box.client.jobs(recent=True, until=until))) == (2, numbers(latest))
 
 
 @pytest.mark.parametrize("which", [{"handler": "flaky"}, {"everything": True}])

@@ -5,17 +5,14 @@ can start there (`sched/scheduler/lanes.py`).
 """
 
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from datetime import date
 from typing import Any, NamedTuple
 
-from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
-from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.states import STATES
-from rota.sched.model.waits import WAITING
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.late_lists import late_now
 from rota.sched.store.common.limits import limits_in_use
@@ -23,29 +20,35 @@ from rota.sched.store.common.limits.find_turns import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines
 from rota.sched.store.lane_store import share
 from rota.sched.store.postgres.create_history_days import ATTACHED, DAY, TABLES
-from rota.sched.store.postgres.filters import ASKS, ERROR_TEXTS, ERRORS, conditions, parameters
+from rota.sched.store.postgres.filters import conditions
 from rota.sched.store.postgres.fragments import (
     ALIVE,
-    CANCELLED_FOR,
     HELD,
-    JOB_TO_RUN,
-    LAST_ACTIVE,
     array,
-    brief,
     quoted,
     tick,
-    whole_policy,
 )
 from rota.sched.store.postgres.jobs import pauses
 from rota.sched.store.postgres.jobs.earlier import REACHED
 from rota.sched.store.postgres.jobs.order import heads
-from rota.sched.store.postgres.key_order import row_in_order
-from rota.sched.store.postgres.reading.latest_rows import has_few, latest, searched_since
+from rota.sched.store.postgres.reading.list_tables import (
+    HAS_NO_JOB,
+    IS_WAITING,
+    LINE,
+    LISTS,
+    columns_of,
+    pause_columns,
+    read,
+    table_of,
+    tests_of,
+    values_of,
+)
+from rota.sched.store.postgres.reading.search import step
 from rota.sched.store.postgres.reading.timeline import AFTER, timeline
-from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB, STATUS
+from rota.sched.store.postgres.upkeep.overdue import STATUS
 from rota.sched.store.status import StatusView, member_state, summary
 from rota.sched.store.transaction import Query, Steps, transaction
-from rota.sched.store.views import COLUMNS, Filter, Page, Row, RowKind, causes
+from rota.sched.store.views import Filter, Page, Row, RowKind
 lazy from rota.sched.store.postgres.jobs.base import Base
 
 COUNTED = 10_000
@@ -64,95 +67,11 @@ BLOCKS = 16
 """The number of table blocks in one page of a day's history, a few hundred runs."""
 
 
-class _List(NamedTuple):
-    """A table as `find` reads it.
-
-    at: the time that `since` and `until` compare.
-    key: the column with the job's id.
-    state, errors: SQL expressions for the filters of these names.
-    paged: the order of pages. These columns identify a row, never change, and have an index.
-    """
-
-    table: str
-    at: str
-    order: str
-    key: str = "job_id"
-    state: str = "null"
-    errors: str = ERRORS
-    paged: tuple[str, ...] = ("job_id", "scheduled_for")
-
-
-_JOBS = _List(
-    "rota.job",
-    at="created_at",
-    order="next_run_at, waits_for desc",
-    key="id",
-    paged=("id",),
-    state="case when paused or queue in (select name from rota.queue where queue.paused) then 'paused' else 'scheduled' end",
-)
-_LINE = "(select job.*, position from (select job_id, position from rota.order_place where order_key = %(order_key)s) p join {} on id = job_id) job"
-"""The jobs of one order key, with their positions in its line."""
-_HAS_NO_JOB = "(select true from rota.job j where j.id = run.job_id) is null"
-_WITH_PAUSED_RUNS = f"""(
-  select id, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, paused,
-    waits_for, version, name, schedule, runs_left, changes, needs from {{jobs}}
-  union all (select distinct on (job_id) job_id, {JOB_TO_RUN}, scheduled_for,
-    case run.waits_for when 'turn' then null when 'signal' then scheduled_for else coalesce(retry_at, due_at) end,
-    scheduled_for, true,
-    case when run.waits_for = 'turn' then 'turn' end, 1, null::text, null::jsonb, null::int, null::jsonb, null::text
-  from {pauses.PAUSED_RUNS} where p.kind = 'run' and {_HAS_NO_JOB}
-  order by job_id desc, scheduled_for desc)) job"""
-"""The table of jobs, and a row for each job that has left it and whose run is paused."""
 STATUS_PAUSED = f"""
 select count(*)::int from (
   select distinct job_id from (select job_id from {pauses.PAUSED_RUNS} where p.kind = 'run' limit {COUNTED + 1}) x) run
-where {_HAS_NO_JOB}
+where {HAS_NO_JOB}
 """
-LISTS = {
-    "job": _JOBS,
-    "schedule": _JOBS._replace(table="(select * from rota.job where schedule is not null) job"),
-    "run": _List(
-        "rota.run",
-        at=LAST_ACTIVE,
-        order="state = 'sleeping' or claimed_at > now(), claimed_at desc, scheduled_for desc",
-        state="state",
-        errors=ERROR_TEXTS,
-    ),
-    "dead": _List("rota.dead", at="died_at", order="died_at desc"),
-    "history": _List(
-        "rota.history",
-        at="ended_at",
-        order="ended_at desc",
-        state="outcome",
-        paged=("job_id", "ended_at", "scheduled_for"),
-    ),
-    "ended_schedule": _List(
-        "rota.ended_schedule", at="ended_at", order="ended_at desc, job_id desc", paged=("ended_at", "job_id")
-    ),
-}
-
-_EXPRESSIONS = {
-    "id": "id::text",
-    "dispatch": "coalesce(dispatch, 0)",
-    "job_id": "job_id::text",
-    "scheduled_for": tick("scheduled_for"),
-    "unknown_since": tick("unknown_since"),
-    "queue_paused": "coalesce((select q.paused from rota.queue q where q.name = x.queue), false)",
-    "held": "waits_for is not distinct from 'limit'",
-    "changes": "coalesce(changes, '[]')",
-    "overdue": OVERDUE_JOB,
-    "cancel_reason": f"coalesce(cancel_reason, {CANCELLED_FOR.format('x')})",
-    "limits": "limits::jsonb",
-    "progress": "(select report from rota.run_progress p where p.fence = x.fence)",
-    "checkpoint_order": """case when checkpoint is not null then
-        (select c.json_order from rota.run_checkpoint c where c.job_id = x.job_id and c.scheduled_for = x.scheduled_for) end""",
-    "woken": "state = 'sleeping' and (retry_at <= clock_timestamp()) is true",
-    "late_result": f"case when result = '{NO_RESULT}' then 'lost' end",
-    "redrives": "case jsonb_typeof(lineage) when 'array' then jsonb_array_length(lineage) else 0 end",
-}
-"""SQL expressions for columns that need one. Columns whose names end with `_at` are times and are formatted, too."""
-
-
 _MEMBER = {
     **{name: f"m.{name}" for name in ("id", "kind", "host", "pid", "version", "state", "lease_s", "stats")},
     "started_at": tick("m.started_at"),
@@ -190,7 +109,6 @@ select lane.queue, round(extract(epoch from clock_timestamp() - min(due.next_run
 from {_jobs(f"{_DUE} limit 1")} group by lane.queue
 """
 STATUS_DUE = f"select count(*)::int from (select from {_jobs(f'{_DUE} limit %(each)s')} limit %(each)s) x"
-_WAITING = f"waits_for in ({', '.join(map(repr, WAITING))}) and not paused"
 STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each)s')} limit %(each)s) x"
 _RUN = f"state, queue, begun_at, {REACHED} as reached, coalesce(ready_at, retry_at) as at, waits_for"
 STATUS_RUNS = f"""
@@ -221,21 +139,9 @@ class _Runs(NamedTuple):
     reached: str
 
 
-def _pause_columns(column: Callable[[str], str]) -> dict[str, str]:
-    """SQL for the fields of a list that describe a pause."""
-    return {name: column(name) for name in ("paused_by", "paused_reason")} | {"paused_at": tick(column("paused_at"))}
-
-
-def _pause_of_job(column: str) -> str:
-    """SQL for a column of the pause of job `x`. That row can also stand for a run (`_WITH_PAUSED_RUNS`)."""
-    of_run = f"(select {pauses.of_run('r', column)} from (select x.id as job_id, x.scheduled_for) r)"
-    has_row = "(select true from rota.job j where j.id = x.id)"
-    return f"case when not x.paused then null when {has_row} then {pauses.of_job('x', column)} else {of_run} end"
-
-
 _QUEUE = {
     **{name: f"q.{name}" for name in ("name", "paused", "cap")},
-    **_pause_columns(lambda name: pauses.of_queue("q", name)),
+    **pause_columns(lambda name: pauses.of_queue("q", name)),
     "dead": "(select count(*)::int from (select from rota.dead d where d.queue = q.name limit %(counted)s) x)",
     "last_death": f"""case when newest.job_id is not null then jsonb_build_object('queue', q.name,
       'job_id', newest.job_id, 'scheduled_for', {tick("newest.scheduled_for")}, 'handler', newest.handler,
@@ -273,22 +179,20 @@ select to_regclass(%(table)s) is not null,
 
 
 @transaction()
-def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:  # noqa: PLR0911 - one for each way to read
+def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     if kind == "day":
         return Page((yield from past_days(sizes=True)))
     if which.job is not None:
         which = replace(which, job=(yield from find_job(store, which.job, prefer=which.tenant)))
-    if kind == "cause":
-        return Page((yield from _causes(which)))
     if kind == "timeline":
         return Page((yield from _timeline(which)))
     if which.day is not None:
         return (yield from _page(which.day, which.after or ""))
     if which.page is not None:
         return (yield from _next_page(kind, which))
-    if not which.recent or which.job or which.jobs or (kind == "job" and which.order_key):
-        return Page((yield from list_rows(kind, which)))
-    return (yield from _recent(kind, which))
+    if kind == "cause" or (which.recent and which.jobs is None):
+        return (yield from step(kind, which))
+    return Page((yield from rows(kind, which)))
 
 
 @transaction()
@@ -306,7 +210,7 @@ def status(store: Base) -> Steps[StatusView]:
     Reads jobs and runs only from their low watermarks on, and so skips deleted rows that an old snapshot keeps.
     """
     ((now, keep, broker, read_only),) = yield Query(NOW)
-    members = yield from _read(_MEMBER, MEMBERS)
+    members = yield from read(_MEMBER, MEMBERS)
     for each in members:
         each["state"] = member_state(each["state"], each["beat_s"], each["lease_s"])
     live = {each["id"]: each["stats"] for each in members if each["state"] == "live"}
@@ -325,7 +229,7 @@ def status(store: Base) -> Steps[StatusView]:
     runs["held"] = held.n
     if many_asleep := runs["sleeping"] > COUNTED_ASLEEP:
         runs["sleeping"] += max(0, (yield from _estimate("run")) - runs.total())
-    queues = yield from _read(_QUEUE, QUEUES, {"counted": COUNTED_DEAD})
+    queues = yield from read(_QUEUE, QUEUES, {"counted": COUNTED_DEAD})
     deaths = [death for queue in queues if (death := queue.pop("last_death"))]
     walk = _Walk(owners, {member: stats.get("seen", {}) for member, stats in live.items()})
     oldest: dict[str, float] = dict((yield Query(STATUS_OLDEST, walk.lanes([queue["name"] for queue in queues]))))
@@ -338,7 +242,7 @@ def status(store: Base) -> Steps[StatusView]:
         )
     going = {queue["name"] for queue in queues if not queue["paused"]}
     jobs, estimated = yield from _count_jobs(walk, [queue["name"] for queue in queues], due.values())
-    waiting = yield from _count("job", _WAITING)
+    waiting = yield from _count("job", IS_WAITING)
     dead = yield from _count("dead")
     days = yield from past_days()
     clashes = yield from store.clashes_now()
@@ -381,107 +285,38 @@ def status(store: Base) -> Steps[StatusView]:
 def past_days(*, sizes: bool = False) -> Steps[list[Row]]:
     """The days of history up to today. Reading their sizes locks each table for a moment."""
     size = {"bytes": "pg_total_relation_size(oid)"} if sizes else {}
-    return (yield from _read({**_DAY, **size}, DAYS))
-
-
-def _read(columns: Mapping[str, str], rest: str, params: Mapping[str, Any] | None = None) -> Steps[list[Row]]:
-    rows = yield Query(f"select {', '.join(columns.values())} from {rest}", params)
-    found = [dict(zip(columns, row, strict=True)) for row in rows]
-    for row in found if "json_order" in columns else ():
-        row_in_order(row)
-    return found
-
-
-def _table(kind: RowKind, which: Filter, *, recent: bool = False) -> str:
-    """The table that a list reads, or its `recent` rows."""
-    table = latest(kind, which) if recent else LISTS[kind].table
-    if kind == "job" and which.state == "paused":
-        return _WITH_PAUSED_RUNS.format(jobs=table)
-    return table
+    return (yield from read({**_DAY, **size}, DAYS))
 
 
 def rows(kind: RowKind, which: Filter) -> Steps[list[Row]]:
-    return list_rows(kind, which)
-
-
-def list_rows(kind: RowKind, which: Filter, *, recent: bool = False) -> Steps[list[Row]]:
-    of = LISTS[kind]._replace(table=_table(kind, which, recent=recent))
+    of = LISTS[kind]._replace(table=table_of(kind, which))
     if kind == "job" and which.order_key is not None:
-        of = of._replace(table=_LINE.format(of.table), order="position")
-    rest = f"{_tests(of, which)} order by {of.order} limit %(limit)s"
+        of = of._replace(table=LINE.format(of.table), order="position")
+    rest = f"{tests_of(of, which)} order by {of.order} limit %(limit)s"
     rows = f"select * from {of.table} where {rest}"
     if which.jobs is not None:
         mine = f"select * from {of.table} where {of.key} = one and {rest}"
         rows = f"select y.* from unnest(%(jobs)s::uuid[]) j(one), lateral ({mine}) y"
     # Formatting takes longer than finding, so only the listed rows are formatted.
-    return (yield from _read(_columns(kind, whole=which.whole), f"({rows}) x order by {of.order}", _values(which)))
-
-
-def _recent(kind: RowKind, which: Filter) -> Steps[Page]:
-    """Searches the latest rows, or all rows of a tenant that has no more than that."""
-    if (yield from has_few(LISTS[kind].table, which.tenant)):
-        return Page((yield from list_rows(kind, which)))
-    if kind != "history":
-        return Page((yield from list_rows(kind, which, recent=True)))
-    since = yield from searched_since(which.until)
-    if since is not None and (which.since is None or which.since < since):
-        which = replace(which, since=since)
-    return Page((yield from list_rows(kind, which)), since=None if since is None else rfc3339(since))
+    return (yield from read(columns_of(kind, whole=which.whole), f"({rows}) x order by {of.order}", values_of(which)))
 
 
 def _next_page(kind: RowKind, which: Filter) -> Steps[Page]:
     """The page that follows `which.after`. The latest job comes first, so new jobs do not keep a list from ending."""
     of, marks = LISTS[kind], {f"after_{n}": mark for n, mark in enumerate((which.after or "").split())}
-    tests, order = _tests(of, which), ", ".join(f"x.{name} desc" for name in of.paged)
+    tests, order = tests_of(of, which), ", ".join(f"x.{name} desc" for name in of.paged)
     if marks:
         tests += f" and ({', '.join(of.paged)}) < ({', '.join(f'%({name})s' for name in marks)})"
-    page = f"select * from (select * from {_table(kind, which)} where {tests}) x order by {order} limit %(page)s"
-    rows = yield from _read(_columns(kind), f"({page}) x order by {order}", _values(which) | marks)
+    page = f"select * from (select * from {table_of(kind, which)} where {tests}) x order by {order} limit %(page)s"
+    rows = yield from read(columns_of(kind), f"({page}) x order by {order}", values_of(which) | marks)
     return Page(rows, " ".join(rows[-1][name] for name in of.paged) if len(rows) == which.page else None)
 
 
 def _timeline(which: Filter) -> Steps[list[Row]]:
     job, _, at = (which.after or "").partition("@")
     page = timeline([*conditions(which, "scheduled_for"), *[AFTER] * bool(job)])
-    values = _values(which) | {"after_job": job, "after_tick": at}
-    return (yield from _read(_columns("timeline"), f"({page}) x order by x.scheduled_for desc, x.job_id desc", values))
-
-
-def _causes(which: Filter) -> Steps[list[Row]]:
-    """Groups the latest dead runs by their reasons."""
-    table = "rota.dead" if (yield from has_few("rota.dead", which.tenant)) else latest("dead", which)
-    rest = f"{table} where {_tests(LISTS['dead'], which)}"
-    found = causes((yield Query(f"select queue, handler, reason, died_at from {rest}", _values(which))), exact=True)
-    for cause in found[: which.limit]:
-        cause["first_at"], cause["last_at"] = rfc3339(cause["first_at"]), rfc3339(cause["last_at"])
-    return found[: which.limit]
-
-
-def _values(which: Filter) -> dict[str, Any]:
-    """The parameters of `_tests`."""
-    return parameters(which) | {name: getattr(which, name) for name in ("state", "tick", "jobs", "limit", "page")}
-
-
-def _tests(of: _List, which: Filter) -> str:
-    """The conditions of a filter."""
-    own = {"state": f"{of.state} = %(state)s", "tick": "scheduled_for = %(tick)s"}
-    if of.key == "id" and which.state == "waiting":
-        own["state"] = _WAITING
-    tests = [test for name, test in own.items() if getattr(which, name) is not None]
-    tests += [ASKS] if which.asks else []
-    return " and ".join([*conditions(which, of.at, of.key, of.errors), *tests]) or "true"
-
-
-def _columns(kind: RowKind, *, whole: bool = False) -> dict[str, str]:
-    special = _EXPRESSIONS | {
-        "policy": whole_policy("x", job=kind != "run"),
-        "args": "args" if whole else brief("args"),
-    }
-    special |= _pause_columns((lambda name: pauses.of_run("x", name)) if kind == "run" else _pause_of_job)
-    names = COLUMNS[kind].split()
-    names += ["json_order"] * ("args" in names)
-    names += [f"{name}_order" for name in ("result", "checkpoint") if name in names]
-    return {name: special.get(name, tick(name) if name.endswith("_at") else name) for name in names}
+    values = values_of(which) | {"after_job": job, "after_tick": at}
+    return (yield from read(columns_of("timeline"), f"({page}) x order by x.scheduled_for desc, x.job_id desc", values))
 
 
 def _page(day: str, after: str) -> Steps[Page]:
@@ -493,7 +328,7 @@ def _page(day: str, after: str) -> Steps[Page]:
     first = int(after or 0)
     last = min(first + BLOCKS, blocks)
     within = f"{table} where ctid >= %(first)s::tid and ctid < %(last)s::tid"
-    rows = yield from _read(_columns("history"), within, {"first": f"({first},0)", "last": f"({last},0)"})
+    rows = yield from read(columns_of("history"), within, {"first": f"({first},0)", "last": f"({last},0)"})
     return Page(rows, str(last) if last < blocks else None)
 
 
