@@ -5,7 +5,7 @@ from typing import Any
 
 from rota.cli.actions import ACTIONS, STILL_WANTED, Action, Input, command, counted
 from rota.cli.render.output import by_state
-from rota.cli.web.effects import declared_warnings
+from rota.cli.web.effects import declared_warnings, parents_warning
 from rota.cli.web.formats import FILTERS, described, label
 from rota.cli.web.run_lists import list_of
 from rota.cli.web.selections import NAMED, Selection
@@ -86,6 +86,7 @@ def _effects(found: Selection) -> Iterator[str]:
         yield f"{parts} with them, which makes {len(found.targets) + len(found.parts):,} in all."
     if found.waiters:
         yield f"{counted(len(found.waiters), 'other job needs them, and ends', 'other jobs need them, and end')} too."
+    yield from parents_warning(found.parents)
     for why, number in found.left_out.items():
         noun, rest = _LEFT_OUT[why]
         yield f"This leaves out {counted(number, noun)}{rest}"

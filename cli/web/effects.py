@@ -45,26 +45,28 @@ async def effects(desk: Desk, query: Query, view: JobView, row: Row) -> dict[str
     elif do == "signal":
         lines.append(f"The run {awaited_text(view)}.")
     if do in {"redrive", "redrive-from"} and view.parents:
-        lines += await desk.client.run(dead_parents(desk.client.store, [view.id]))
+        lines += parents_warning(await desk.client.run(dead_parents(desk.client.store, [view.id])))
     if do in {"cancel", "update"} and view.job and "@" not in query["id"]:
         lines += declared_warnings([view.job], do)
     return {"subject": subject, "effects": "\n".join(lines)}
 
 
 @transaction(reads=True)
-def dead_parents(store: Store, ids: Collection[str]) -> Steps[list[str]]:
-    """Says which dead runs wait for these jobs, at any depth, and stay dead if only these jobs are redriven."""
-    above = {run for runs in (yield from callers_above(store, ids)).values() for run in runs if run.job_id not in ids}
+def dead_parents(store: Store, ids: Collection[str]) -> Steps[dict[str, str]]:
+    """The handlers of the dead runs that wait for these jobs at any depth, by job id."""
+    above = {run for runs in (yield from callers_above(store, ids)).values() for run in runs}
     rows = yield from rows_of(store, "dead", sorted({run.job_id for run in above}))
-    dead = [
-        f"{row['handler']} {short(row['job_id'])}"
-        for row in rows
-        if RunKey(row["job_id"], row["scheduled_for"]) in above
-    ]
-    if not dead:
+    return {row["job_id"]: row["handler"] for row in rows if RunKey(row["job_id"], row["scheduled_for"]) in above}
+
+
+def parents_warning(parents: Mapping[str, str]) -> list[str]:
+    """Says that a redrive of their children leaves these `dead_parents` dead."""
+    if not parents:
         return []
-    names = ", ".join(dead[:NAMED]) + ", …" * (len(dead) > NAMED)
-    stay = counted(len(dead), "dead parent stays", "dead parents stay")
+    names = ", ".join(f"{parents[job]} {short(job)}" for job in sorted(parents)[:NAMED]) + ", …" * (
+        len(parents) > NAMED
+    )
+    stay = counted(len(parents), "dead parent stays", "dead parents stay")
     return [f"{stay} dead: {names}. To continue a parent, redrive the parent itself, which includes its dead children."]
 
 

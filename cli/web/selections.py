@@ -12,6 +12,7 @@ from itertools import batched
 from typing import Any
 
 from rota.cli.actions import ACTIONS
+from rota.cli.web.effects import dead_parents
 from rota.cli.web.filters import filled, keywords
 from rota.cli.web.formats import kind, of_jobs, target
 from rota.cli.web.run_lists import LISTS, list_of
@@ -48,6 +49,7 @@ class Selection:
     risky: whether a redrive deems all targets risky.
     parts: the members and children that go with the targets.
     waiters: the jobs that cannot start any more, because they need a target.
+    parents: the handlers of the dead jobs that wait for a target, and that its redrive leaves dead, by job id.
     """
 
     do: str
@@ -62,6 +64,7 @@ class Selection:
     risky: bool = False
     parts: set[str] = field(default_factory=set)
     waiters: set[str] = field(default_factory=set)
+    parents: dict[str, str] = field(default_factory=dict)
 
     def __len__(self) -> int:
         return len(self.targets) + len(self.optional)
@@ -73,6 +76,7 @@ class Selection:
         jobs = {job_of(each) for each in self.targets}
         self.parts -= jobs
         self.waiters -= jobs | self.parts
+        self.parents = {job: self.parents[job] for job in self.parents.keys() - jobs - self.parts}
         if self.refusal and not self:
             raise UsageError(f"none of these runs can be redriven. {self.refusal}")
         if self.do == "retry" and not self.targets:
@@ -117,6 +121,8 @@ class Selection:
             self.waiters.update(waiters)
         elif self.do != "retry" and jobs:
             self.parts.update(await desk.client._do(dead_children_of(desk.client.store, jobs)))  # noqa: SLF001 - as above
+        if ACTIONS[self.do].command == "redrive" and jobs:
+            self.parents |= await desk.client.run(dead_parents(desk.client.store, jobs))
 
     def _take(self, row: Row) -> bool:
         """Notes a row. Returns whether it is a new target."""

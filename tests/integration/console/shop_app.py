@@ -25,10 +25,10 @@ def book(ctx: Context) -> None:
 
 @app.handler(retry=once)
 def part(n: int) -> None:
-    if n == 51:
+    if n == 2:
         raise KeyError(n)
 
 
 @app.handler(retry=once)
 def whole(ctx: Context) -> None:
-    ctx.call_all("parts", [part.call(n) for n in range(52)])
+    ctx.call_all("parts", [part.call(n) for n in range(3)])

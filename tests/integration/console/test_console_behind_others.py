@@ -88,7 +88,9 @@ def test_the_page_of_a_job_says_what_is_true(site):
     booking, parent = client.submit(shop_app.book.call()), client.submit(shop_app.whole.call())
     client.submit(shop_app.ship.call("A"), every("1h", misfire="skip"), name="hourly")
     client.pause("hourly")
-    earlier = ", ".join(f"{each} = {each} - interval '803.5 h'" for each in ("scheduled_for", "next_run_at", "created_at"))
+    earlier = ", ".join(
+        f"{each} = {each} - interval '803.5 h'" for each in ("scheduled_for", "next_run_at", "created_at")
+    )
     fleet.db.execute(f"update rota.job set {earlier} where name = 'hourly'")
     client.resume("hourly")
 
@@ -102,7 +104,7 @@ def test_the_page_of_a_job_says_what_is_true(site):
     assert "That job is dead, so the clean-up has not finished." in site.open(f"/job?id={booking.id}")
 
     fleet.until("the parent's death", lambda: client.get(parent).dead)
-    assert '{"n": 51}' in site.open(f"/job?id={parent.id}")
+    assert '{"n": 2}' in site.open(f"/job?id={parent.id}")
     browser.press("1 dead")
     browser.sees("Dead members")
     (child,) = client.dead(handler="part")

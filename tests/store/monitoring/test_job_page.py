@@ -143,4 +143,7 @@ def test_a_dead_child_comes_first_and_its_redrive_names_its_dead_parent(shop, sh
     dead = re.search(r'id=([^"]*)"', rows[0])[1]
     assert "in step parts dead" in text(shown("/job", id=dead))
     assert f"1 dead parent stays dead: flow {short(job.id)}." in text(shown("/do", do="redrive", id=dead))
-    assert "stays dead" not in shown("/do", do="redrive", id=job.id)
+    assert "1 dead parent stays dead" in shown("/do", do="redrive", list="dead", handler="part")
+    for both in ({"id": job.id}, {"list": "dead"}):
+        source = shown("/do", do="redrive", **both)
+        assert ("<h1>Redrive" in source, "stays dead" in source) == (True, False)
