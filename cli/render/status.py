@@ -35,7 +35,7 @@ lag      the median and 99th percentile of the wait for a scheduler (schedule),
          of the wait for a worker (queue), and of the duration of attempts (run)
 SHARE    the part of all jobs that a scheduler is responsible for
 TODAY    the runs that a process has ended since midnight UTC
-BACKLOG  the due jobs that wait for a worker
+BACKLOG  the due jobs that wait for a worker, and the held runs
 FULL AT  the number of waiting runs at which further jobs stay in the store"""
 """Explains the figures whose names do not. `rota top` has no room for it."""
 

@@ -32,6 +32,8 @@ class Collector:
         overdue = reversed(view.overdue)  # of the tenants that share a name, the longest delay counts
         late = {each["name"] or each["job_id"]: seconds_between(each["overdue_at"], view.now) for each in overdue}
         queues = sorted(view.queues, key=lambda queue: queue["backlog"], reverse=True)[:NAMES]
+        # Autoscalers read this metric, and no further worker would start a held run.
+        queues = [queue | {"backlog": queue["backlog"] - queue["held"]} for queue in queues]
         limits = sorted(view.limits, key=lambda limit: limit["held"], reverse=True)[:NAMES]
         held = {limit["name"]: limit["held"] for limit in limits}
         yield _gauges("rota_jobs", "Jobs that have not ended", "state", jobs)
@@ -48,6 +50,7 @@ class Collector:
         yield _gauges("rota_late_runs_ended", "Late runs of the last hour that have ended", "handler", recent)
         for name, text in (
             ("backlog", "Jobs that are due and wait for a worker"),
+            ("held", "Runs of a queue that a limit or a pause holds"),
             ("ready", "Messages in the broker. One can have many jobs"),
             ("paused", "Whether a queue is paused"),
             ("consumers", "Workers of a queue"),

@@ -232,7 +232,7 @@ def summary(  # noqa: PLR0913 - one for each part of the status
 ) -> StatusView:
     """Combines the members' figures with the totals that the store has `counted`.
 
-    queues: the rows of the queues, with the figures `backlog`, `running` and `reached_at` (docs/reference/status.md).
+    queues: the rows of the queues, with the figures `backlog`, `held`, `running` and `reached_at` (docs/reference/status.md).
     members: live members and those that ended today, each with its figures under `stats`.
     due_s: how many seconds ago the oldest due job of each queue became due.
     deaths: dead runs, among them the newest.
@@ -300,7 +300,7 @@ def summary(  # noqa: PLR0913 - one for each part of the status
 
 
 def _queue(queue: Row, depth: Row, run_s: float | None) -> Row:
-    uncounted = {"backlog": depth["ready"] or 0, "running": None, "reached_at": None}  # by a third party's store
+    uncounted = {"backlog": depth["ready"] or 0, "held": 0, "running": None, "reached_at": None}  # by other stores
     return {**queue, **(uncounted | queue), **depth, "run_s": run_s}
 
 

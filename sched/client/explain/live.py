@@ -331,8 +331,9 @@ def _no_worker(run: Row) -> Finding:
 
 def _no_free_worker(run: Row, status: StatusView) -> Finding:
     facts = say("no_free_worker", run=run, waited=(run["claimed_at"], status.now))
+    queue = queue_of(run["queue"], status)
     if priority := priority_of(run["policy"]):
         facts += say("urgent", priority=priority)
-    elif (backlog := queue_of(run["queue"], status).get("backlog", 0)) > 1:
+    elif (backlog := queue.get("backlog", 0) - queue.get("held", 0)) > 1:
         facts += say("backlog", number=backlog)
     return Finding("waits_for_worker", facts, do("larger_worker", queue=run["queue"]))

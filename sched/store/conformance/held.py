@@ -220,3 +220,13 @@ def test_the_pause_of_a_queue_is_the_pause_of_its_limit(house: House) -> None:
     assert paused() == ([], [_ME])
     assert house.change("mail", Resume(_ME, queue=True)).changed
     assert paused() == ([], [])
+
+
+def test_the_backlog_of_a_queue_includes_its_held_runs(house: House) -> None:
+    gate, _, job = _behind_one(house, when=every(60))
+    house.change(job, Pause(_ME))
+    gate.submit(1, 2)
+    assert gate.claim() == []
+    house.submit(house.job(queue="mail-2"))
+    queues = house.run(house.store.status()).queues
+    assert {each["name"]: (each["backlog"], each["held"]) for each in queues} == {"mail": (3, 3), "mail-2": (1, 0)}

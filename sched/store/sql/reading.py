@@ -414,7 +414,7 @@ def status(store: Base) -> Steps[StatusView]:
 
 
 def _add_backlogs(queues: list[Row], due_jobs: Mapping[str, int], now: str) -> Steps[None]:
-    """Adds `backlog`, `running` and `reached_at` to the rows of queues."""
+    """Adds `backlog`, `held`, `running` and `reached_at` to the rows of queues."""
     r = t.run.c
     due = (
         r.state.in_(states_that(is_pending)),
@@ -426,8 +426,10 @@ def _add_backlogs(queues: list[Row], due_jobs: Mapping[str, int], now: str) -> S
     reached = sa.case((r.urgency.is_(None), reached))
     counts = sa.select(r.queue, sa.func.count(), sa.func.max(reached)).where(r.state == "running").group_by(r.queue)
     running = {queue: figures for queue, *figures in (yield Query(counts))}
+    held = dict((yield Query(sa.select(r.queue, sa.func.count()).where(r.state == "held").group_by(r.queue))))
     for queue in queues:
-        queue["backlog"] = due_jobs.get(queue["name"], 0) + due_runs.get(queue["name"], 0)
+        queue["held"] = held.get(queue["name"], 0)
+        queue["backlog"] = due_jobs.get(queue["name"], 0) + due_runs.get(queue["name"], 0) + queue["held"]
         queue["running"], queue["reached_at"] = running.get(queue["name"], (0, None))
 
 

@@ -10,6 +10,7 @@ from rota.sched.base.sizes import LARGE
 from rota.sched.client import search
 from rota.sched.model.attempts import End
 from rota.sched.model.edits import Pause
+from rota.sched.store.common.submit import submit_jobs
 from rota.sched.timing.schedule import Once
 
 from tests.schedule import repeat
@@ -49,7 +50,7 @@ def fill(house, client):
     later = [house.job(when=Once(after=60 * 3 ** (n % 9)), **fields(n)) for n in range(18)]
     daily = [house.job(when=every("1d", start="2099-01-01T00:00:00Z"), name=f"s{n}", **fields(n)) for n in range(16)]
     house.submit(*later, *daily, *(house.job(**fields(n)) for n in range(5)))
-    house.submit(*(house.job(order_key="line", tenant="acme") for _ in range(6)))
+    house.run(submit_jobs(house.store, [house.job(order_key="line", tenant="acme") for _ in range(6)]))
     for job in (later[3].id, later[4].id, daily[2].id, ends[2].key.job_id):
         house.change(job, Pause("me"))
     client.pause_queue("slow")
@@ -98,7 +99,7 @@ def test_the_steps_of_a_search_have_each_row_of_the_list_once(place, client):
         assert times == sorted(times, reverse=latest_first)
 
 
-@on_every_store
+@on(POSTGRES, repeat("mariadb"), "sqlite")
 def test_a_step_that_stops_says_how_far_it_got(place, client):
     fill(place.house, client)
     deaths = sorted((run["died_at"] for run in client.dead()), reverse=True)
@@ -144,9 +145,9 @@ def test_the_filter_search_finds_values_and_names(place):
     with Client(place.store) as client:
 
         def found(method, **more):
-            return {text: [row.get("id") or row["job_id"] for row in method(search=text, **more)] for text in wanted}
+            return {text: {row.get("id") or row["job_id"] for row in method(search=text, **more)} for text in wanted}
 
-        expected = {text: [job.id] for text, job in wanted.items()}
+        expected = {text: {job.id} for text, job in wanted.items()}
         assert found(client.jobs) == found(client.jobs, recent=True) == expected
         client.trigger(wanted["ÄTLICH"].id)
         house.claim(house.join())

@@ -110,6 +110,13 @@ from {_jobs(f"{_DUE} limit 1")} group by lane.queue
 """
 STATUS_DUE = f"select count(*)::int from (select from {_jobs(f'{_DUE} limit %(each)s')} limit %(each)s) x"
 STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each)s')} limit %(each)s) x"
+STATUS_HELD = f"""
+select q.name, n, n = %(each)s from unnest(%(queues)s::text[]) q(name), lateral (select count(*)::int as n from (
+  select from rota.run where {HELD} and limits > '["' || q.name || '"' and limits < '["' || q.name || '#' limit %(each)s) x) y
+union all select queue, count(*)::int, sum(count(*)) over () > {COUNTED}
+from (select queue from rota.run where waits_for = 'pause' limit {COUNTED + 1}) x group by queue
+"""
+"""The held runs of each queue, and whether the count has stopped early. A run's `limits` is a JSON array that begins with its queue."""
 _RUN = f"state, queue, begun_at, {REACHED} as reached, coalesce(ready_at, retry_at) as at, waits_for"
 STATUS_RUNS = f"""
 select state, queue, count(*)::int, round(extract(epoch from clock_timestamp() - min(begun_at))::numeric, 3)::float8,
@@ -234,9 +241,11 @@ def status(store: Base) -> Steps[StatusView]:
     walk = _Walk(owners, {member: stats.get("seen", {}) for member, stats in live.items()})
     oldest: dict[str, float] = dict((yield Query(STATUS_OLDEST, walk.lanes([queue["name"] for queue in queues]))))
     due = yield from _due_jobs(walk, list(oldest))
+    held_in = yield from _held_runs([queue["name"] for queue in queues], held.n)
     for queue in queues:
         name = queue["name"]
-        queue["backlog"] = backlog[name] + (due[name].n if name in due else 0)
+        queue["held"] = held_in[name].n
+        queue["backlog"] = backlog[name] + (due[name].n if name in due else 0) + queue["held"]
         queue["running"], queue["reached_at"] = (
             (running[name].n, running[name].reached) if name in running else (0, None)
         )
@@ -261,7 +270,8 @@ def status(store: Base) -> Steps[StatusView]:
         estimated=[
             *estimated,
             *(f"queues.{queue['name']}.dead" for queue in queues if queue["dead"] >= COUNTED_DEAD),
-            *(f"queues.{queue}.backlog" for queue, total in due.items() if total.estimated),
+            *{f"queues.{queue}.backlog": 0 for queue, total in (*due.items(), *held_in.items()) if total.estimated},
+            *(f"queues.{queue}.held" for queue, total in held_in.items() if total.estimated),
             *["jobs_waiting"] * waiting.estimated,
             *["dead"] * dead.estimated,
             *["runs.held"] * held.estimated,
@@ -359,11 +369,26 @@ def _estimate(table: str, where: str = "true") -> Steps[int]:
 
 
 def _due_jobs(walk: _Walk, queues: Sequence[str]) -> Steps[dict[str, _Total]]:
-    """The numbers of due jobs in these queues. With many queues, it counts fewer jobs in each before it estimates."""
-    found, most = {}, min(COUNTED, max(COUNTED // 10, 5 * COUNTED // max(1, len(queues))))
+    """The numbers of due jobs in these queues."""
+    found, most = {}, _most(queues)
     for queue in queues:
         found[queue] = yield from _in_lanes(STATUS_DUE, walk, [queue], most)
     return found
+
+
+def _held_runs(queues: Sequence[str], total: int) -> Steps[dict[str, _Total]]:
+    """The numbers of held runs in these queues. Queues with too many to count share the rest of the `total`."""
+    most, counted, many = _most(queues), Counter[str](), set()
+    for queue, n, stopped in (yield Query(STATUS_HELD, {"queues": quoted(queues), "each": most + 1})) if total else ():
+        counted[queue] += n
+        many |= {queue} if stopped else set()
+    rest = max(0, total - counted.total()) // max(1, len(many))
+    return {queue: _Total(counted[queue] + rest * (queue in many), estimated=queue in many) for queue in queues}
+
+
+def _most(queues: Sequence[str]) -> int:
+    """The most rows to count in each queue. With many queues, the status estimates sooner."""
+    return min(COUNTED, max(COUNTED // 10, 5 * COUNTED // max(1, len(queues))))
 
 
 def _count_jobs(walk: _Walk, queues: Sequence[str], due: Collection[_Total]) -> Steps[tuple[dict[str, int], list[str]]]:
