@@ -15,13 +15,34 @@ from rota.sched.model.filters import RUN_FILTERS
 
 
 class Input(NamedTuple):
-    """A field of an action's page. Its name is that of the command's option."""
+    """A field of an action's page. Its name is that of the command's option.
+
+    kind: text, textarea, password, checkbox or select.
+    choices: the values of a select, or the suggestions of a text field.
+    group: the title of the section that has the field. The section is collapsed while its fields are empty.
+    separator: separates several values, for each of which the command gets the option.
+    """
 
     name: str
     label: str
     value: str = ""
     hint: str = ""
     kind: str = "text"
+    choices: Sequence[str] = ()
+    group: str = ""
+    separator: str = ""
+
+    def options(self, value: str) -> list[str]:
+        """The words of the command for a value of this field."""
+        if self.kind == "checkbox":
+            return [f"--{self.name}"]
+        parts = [each.strip() for each in value.split(self.separator)] if self.separator else [value]
+        return [option(self.name, each) for each in [*filter(None, parts)] or [value]]
+
+    def empty(self) -> UsageError:
+        """The error for this field if it needs a value."""
+        default = ", or none for the default" if self.name in _WITH_DEFAULT else ""
+        return UsageError(f"the field “{self.label}” is empty: give a value{default}")
 
 
 REASON = Input("reason", "Reason", hint="saved with the change")
@@ -57,7 +78,27 @@ class Action(NamedTuple):
         return self.on.format(subject) if self.on else f"{self.title} {subject}"
 
 
-_WITH_DEFAULT = ("tz", "misfire", "overlap", "calendar", "roll", "business-day")
+_WITH_DEFAULT = ("tz", "misfire", "overlap", "calendar", "roll", "business-day", "jitter")
+_OTHER_KIND, _DAYS, _POLICIES, _MORE = "Another kind of timing", "Business days", "Policies", "More options"
+TIMING = (
+    Input("cron", "Cron expression", hint="such as 0 9 * * mon-fri; separate several with ;", separator=";"),
+    Input("every", "Interval", hint="such as 30s, 5m, 26h or 1mo", group=_OTHER_KIND),
+    Input("rrule", "Recurrence rule", hint="such as FREQ=MONTHLY;BYDAY=2TU", kind="textarea", group=_OTHER_KIND),
+    Input("tz", "Time zone", hint="such as Europe/Paris"),
+    Input("calendar", "Calendar", hint="a code such as DE-BE, or your own calendar", group=_DAYS),
+    Input("roll", "Ticks on closed days", hint="previous, next or skip", group=_DAYS),
+    Input("business-day", "Business day of the month", hint="such as 3, or -1 for the last", group=_DAYS),
+    Input("misfire", "Missed ticks", hint="run_latest, run_earliest, run_all or skip", group=_POLICIES),
+    Input("overlap", "Overlap", hint="allow, skip, wait or cancel_other", group=_POLICIES),
+    Input("jitter", "Jitter", hint="delays each tick by up to this time, such as 5m", group=_POLICIES),
+)
+"""The fields that decide when a schedule runs."""
+_PLACE = (
+    Input("tenant", "Tenant"),
+    Input("queue", "Queue", hint="leave empty for the handler's queue", group=_MORE),
+    Input("priority", "Priority", hint="from 0 to 9, the most urgent", group=_MORE),
+)
+_LATER, _HOURS, _A_DAY = "Run later", "Opening hours", "a date or range on each line, such as 2030-08-01/2030-08-14=Summer"
 _DEAD = (*RUN_FILTERS, "limit")
 ACTIONS: dict[str, Action] = {
     "pause": Action(
@@ -114,16 +155,8 @@ ACTIONS: dict[str, Action] = {
         "Edit",
         "Only the fields that you edit are changed. If you move the time, the current day, week or month keeps its one run.",
         [
-            Input("cron", "Cron expression", hint="separate several with ;"),
-            Input("every", "Interval", hint="such as 30s, 5m, 26h or 1mo"),
-            Input("rrule", "Recurrence rule", kind="textarea"),
-            Input("tz", "Time zone"),
-            Input("calendar", "Calendar", hint="a code such as DE-BE, or your own calendar"),
-            Input("roll", "Ticks on closed days", hint="previous, next or skip"),
-            Input("business-day", "Business day of the month", hint="such as 3, or -1 for the last"),
+            *TIMING,
             Input("at", "Time", hint="such as 2026-12-01T09:00:00+01:00"),
-            Input("misfire", "Missed ticks", hint="run_latest, run_all or skip"),
-            Input("overlap", "Overlap", hint="allow, skip, wait or cancel_other"),
             Input("queue", "Queue"),
             Input("args", "Arguments", kind="textarea"),
             REASON,
@@ -182,7 +215,72 @@ ACTIONS: dict[str, Action] = {
         [Input("for", "Duration", "10m", "leave empty to pause until you resume it"), REASON],
     ),
     "resume-limit": Action(
-        "limits resume", "Resume", "The pauses of the limit and of all its limit keys end, and its breaker closes.", ()
+        "limits resume", "Resume", "The pauses of the limit and of all its limit keys end, and its breaker closes."
+    ),
+    "set-limit": Action(
+        "limits set",
+        "Change",
+        "These rules override those in the code, and also apply to waiting runs. Empty a field to remove its rule.",
+        [
+            Input("id", "Limit", hint="queue:NAME, tenant:NAME, or the name of a limit in the code"),
+            Input("key", "Limit key", hint="such as a customer or tenant"),
+            Input("running", "Concurrent runs", hint="at most"),
+            Input("rate", "Rate", hint="at most, such as 10/s, 100/m or 5/h"),
+            Input("weight", "Weight", hint="the runs that this limit key starts in each of its turns"),
+            Input("open", "Open", hint="cron expressions, such as * 9-17 * * mon-fri", group=_HOURS, separator=";"),
+            Input("closed", "Closed", hint="such as * 2-3 * * sun; separate several with ;", group=_HOURS, separator=";"),
+            Input("tz", "Time zone", hint="such as Europe/Paris; UTC if empty", group=_HOURS),
+            Input("calendar", "Calendar", hint="the hours apply only on its business days", group=_HOURS),
+        ],
+    ),
+    "set-calendar": Action(
+        "calendars set",
+        "Edit",
+        "The change reaches all schedules and limits that use this calendar at once.",
+        [
+            Input("id", "Name", hint="in lower case"),
+            Input("base", "Holidays", hint="the code of a country, region or exchange, such as DE-BY"),
+            Input("weekend", "Weekend", hint="such as fri,sat or none; leave empty for the usual one"),
+            Input("closed", "Closed days", hint=_A_DAY, kind="textarea", separator="\n"),
+            Input("open", "Open days", hint="open in spite of a weekend or holiday", kind="textarea", separator="\n"),
+        ],
+    ),
+    "delete-calendar": Action(
+        "calendars delete", "Delete", "Rota refuses this while a schedule or limit uses the calendar.", (), ends=True
+    ),
+    "submit": Action(
+        "submit",
+        "Submit",
+        "The job is due now, unless you give a time or a delay.",
+        [
+            Input("in", "Delay", hint="such as 90s, 5m or 26h", group=_LATER),
+            Input("at", "Time", hint="such as 2026-12-01 09:00, with a time zone below", group=_LATER),
+            Input("tz", "Time zone", hint="such as Europe/Paris or UTC", group=_LATER),
+            *_PLACE,
+            Input("key", "Job key", hint="prevents a second job with this key", group=_MORE),
+            Input("order-key", "Order key", hint="jobs with this key run one at a time, in order", group=_MORE),
+        ],
+    ),
+    "schedule": Action(
+        "submit",
+        "Create",
+        "The schedule runs until you cancel it. Without a time zone, its times are in UTC.",
+        [Input("name", "Name"), *TIMING, *_PLACE],
+    ),
+    "approve": Action(
+        "approve",
+        "Approve",
+        "The tool runs once all calls of the same turn have an answer. A decision is final.",
+        (),
+        arguments=["approval"],
+    ),
+    "deny": Action(
+        "deny",
+        "Deny",
+        "The tool does not run, and the agent goes on without it. A decision is final.",
+        [Input("reason", "Reason", hint="the model reads this")],
+        arguments=["approval"],
+        ends=True,
     ),
 }
 
@@ -210,10 +308,13 @@ def counted(number: int, one: str, many: str = "") -> str:
     return f"{number:,} {one if number == 1 else many or f'{one}s'}"
 
 
-def command(action: Action, form: Mapping[str, str]) -> list[str]:
-    """Returns the words of the command for a submitted form, without `rota`.
+def is_edited(form: Mapping[str, str], name: str) -> bool:
+    """Whether the user has changed a field. The hidden field `was:NAME` has the value that the field had at first."""
+    return form.get(name, "").strip() != form.get(f"was:{name}", "").strip()
 
-    The hidden field `was:NAME` has the value that the field NAME had at first. Unchanged fields are left out.
+
+def command(action: Action, form: Mapping[str, str]) -> list[str]:
+    """Returns the words of the command for a submitted form, without `rota`. Unchanged fields are left out.
 
     The command applies to the field `targets`, which has the ids of several jobs or runs. Without it, the command
     applies to `id`, or else to what the action's scope selects. Raises UsageError if the user has emptied a field that
@@ -221,23 +322,17 @@ def command(action: Action, form: Mapping[str, str]) -> list[str]:
     """
     words = action.command.split()
     targets = form.get("targets", "").split() or ([form["id"]] if form.get("id") else [])
-    flags = {each.name for each in action.inputs if each.kind == "checkbox"}
+    fields = {name: Input(name, name) for name in (*action.scope, *action.arguments)}
+    fields |= {each.name: each for each in action.inputs}
     for name in () if targets else action.scope:
         check_filled(form.get(name), name)
-    for name in (*action.scope, *(each.name for each in action.inputs if each.name not in action.arguments)):
-        value, before = form.get(name, ""), form.get(f"was:{name}", "")
-        if value.strip() == before.strip():
+    for name, each in fields.items():
+        needed = name in action.arguments
+        if not needed and not is_edited(form, name):
             continue
-        if not value.strip():
-            default = ", or none for the default" if name in _WITH_DEFAULT else ""
-            raise UsageError(f"the field {name} is empty: give a value{default}")
-        if name == "cron":
-            words += (option(name, each.strip()) for each in value.strip().removesuffix(";").split(";"))
-        else:
-            words.append(f"--{name}" if name in flags else option(name, value))
-    for name in action.arguments:
         if not form.get(name, "").strip():
-            raise UsageError(f"the field {name} is empty: give a value")
+            raise each.empty()
+        words += () if needed else each.options(form[name])
     if targets:
         targets += (form[name].strip() for name in action.arguments)
         words += ["--", *targets] if any(each.startswith("-") for each in targets) else targets

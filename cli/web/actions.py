@@ -4,12 +4,13 @@ from typing import Any
 
 from rota.cli.actions import ACTIONS, Action, counted, subject_of
 from rota.cli.web.bulk import MOST, by_handler, named, of_dead, of_rows, redrivable
-from rota.cli.web.edit_form import current
 from rota.cli.web.effects import effects, of_queue
-from rota.cli.web.formats import described, of_jobs
+from rota.cli.web.formats import as_json, described, of_jobs
+from rota.cli.web.refusals import in_form_words
 from rota.sched.base.errors import UsageError
 from rota.sched.client.members import dead_below
 lazy from rota.cli.web.connections import Context, Desk, Query
+lazy from rota.sched.store.status import StatusView
 
 
 def action_of(query: Query) -> Action:
@@ -21,19 +22,20 @@ def action_of(query: Query) -> Action:
 
 
 async def ask(desk: Desk, query: Query) -> Context:
-    """The page of an action, which says what will happen. It also has the current values of a job that the user edits."""
+    """The page of an action, which says what will happen."""
     action = action_of(query)
     if "rows" in query:
-        return _page(action, await of_rows(desk, action, query))
+        return page(action, await of_rows(desk, action, query))
     fields = {name: query[name] for name in ("do", "id", *action.scope) if name in query}
     fields["subject"] = subject_of(fields)
     names = {each.name for each in action.inputs} - {"members", "future-only"}
-    if action.command.startswith("limits"):
+    if query["do"] == "delete-calendar":
+        fields["subject"] = f"calendar {(await desk.client.calendar(query.get('id', ''))).name}"
+    elif "approval" in action.arguments:
+        fields |= await _of_approval(desk, query)
+    elif action.command.startswith("limits"):
         fields["subject"] = f"limit {query.get('id')}"
-        limits = (each for each in (await desk.status()).limits if each["name"] == query.get("id"))
-        fields["effects"] = "".join(
-            f"It has {each['active']:,} active and {each['held']:,} held runs." for each in limits
-        )
+        fields["effects"] = _of_limit(await desk.status(), query.get("id", ""))
     elif query.get("id"):
         view = await desk.client.get(query["id"])
         found: list[Any] = [view.job] if view.job else [*view.runs, *view.dead, *view.history][:1]
@@ -41,6 +43,7 @@ async def ask(desk: Desk, query: Query) -> Context:
         fields |= await named(desk, action, rows) | await effects(desk, query, view, rows[0])
         names |= {"members"} if view.needs or any("children" in step for step in view.steps) else set()
         names |= {"future-only"} if view.job and view.job["schedule"] and "@" not in query["id"] else set()
+        names -= {"reason"} if query["do"] == "resume" and not view.job else set()  # only a job has a record of changes
     elif "members-of" in fields:
         dead = await desk.client._do(dead_below(desk.client.store, fields["members-of"]))  # noqa: SLF001 - a plan without a method
         dead = await redrivable(desk, dead)
@@ -50,26 +53,35 @@ async def ask(desk: Desk, query: Query) -> Context:
         fields |= await of_dead(desk, action, fields)
     elif queue := fields.get("queue"):
         fields["effects"] = of_queue(await desk.status(), queue)
-    if action.command != "update":
-        fields |= {each.name: each.value for each in action.inputs if each.name in names}
-        return _page(action, fields | {name: query[name] for name in action.arguments[:1] if name in query})
-    version, values = await current(desk, query.get("id", ""))
-    if "args" not in values:
-        hidden = "Its arguments have hidden parts. To change one, use `rota update --arg`."
-        fields["effects"] = f"{fields.get('effects', '')}\n{hidden}".strip()
-    before = {f"was:{name}": value for name, value in values.items()}
-    return _page(action, fields | values | before | {"version": version, "reason": ""})
+    fields |= {each.name: each.value for each in action.inputs if each.name in names}
+    return page(action, fields | {name: query[name] for name in action.arguments[:1] if name in query})
+
+
+def _of_limit(status: StatusView, name: str) -> str:
+    """Says how much work a limit has. The jobs of a paused queue are not held: no scheduler has claimed them."""
+    kind, _, queue = name.partition(":")
+    if kind == "queue" and (waiting := of_queue(status, queue)):
+        return waiting
+    limits = (each for each in status.limits if each["name"] == name)
+    return "".join(f"It has {each['active']:,} active and {each['held']:,} held runs." for each in limits)
+
+
+async def _of_approval(desk: Desk, query: Query) -> dict[str, str]:
+    """The fields that show the call of an approval."""
+    async for each in desk.client.approvals(job=query.get("id", "").partition("@")[0]):
+        if each.id == query.get("approval"):
+            return {"subject": f"the call of {each.tool}", "call": as_json(each.args)}
+    raise UsageError("this call no longer waits for an approval: someone has decided it, or its time has run out")
 
 
 def again(form: Query, error: str) -> Context:
     """The page of a form that had a mistake, with all that the user has typed."""
-    unticked = dict.fromkeys(form.get("boxes", "").split(), "")
-    fields = {name: value for name, value in form.items() if name not in {"token", "back", "boxes"}}
-    return _page(action_of(form), unticked | fields, error)
+    return page(action_of(form), dict.fromkeys(form.get("boxes", "").split(), "") | dict(form), error)
 
 
-def _page(action: Action, fields: Query, error: str = "") -> Context:
+def page(action: Action, fields: Query, error: str = "") -> Context:
     """Users see the fields that are inputs of the action. The others are hidden."""
+    fields = {name: value for name, value in fields.items() if name not in {"token", "back", "boxes", "preview"}}
     inputs = [each._replace(value=fields[each.name]) for each in action.inputs if each.name in fields]
     hidden = {name: value for name, value in fields.items() if name not in {each.name for each in inputs}}
     hidden["boxes"] = " ".join(each.name for each in inputs if each.kind == "checkbox")  # browsers omit empty ones
@@ -78,4 +90,4 @@ def _page(action: Action, fields: Query, error: str = "") -> Context:
         question if action.ends or action.command in {"redrive", "backfill"} or "targets" in fields else action.title
     )
     shown = {"question": question, "button": button}
-    return {"action": action._replace(inputs=inputs), "hidden": hidden, "error": error, **shown}
+    return {"action": action._replace(inputs=inputs), "hidden": hidden, "error": in_form_words(error, action), **shown}

@@ -13,6 +13,7 @@ import asyncio
 import secrets
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, closing, contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, unquote, urlencode, urlsplit
@@ -20,13 +21,16 @@ lazy import socket
 
 import jinja2
 import uvicorn
-from rota.cli.actions import ACTIONS, command
+from rota.cli.actions import ACTIONS
+from rota.cli.web import forms
 from rota.cli.web.access import Access, Guard, Prefix, own_path
-from rota.cli.web.actions import action_of, again, ask
+from rota.cli.web.actions import action_of
+from rota.cli.web.argument_fields import without_secrets
 from rota.cli.web.connections import Desk
 from rota.cli.web.filters import offers
 from rota.cli.web.formats import FILTERS as WORDS
 from rota.cli.web.metrics import exposition
+from rota.cli.web.refusals import in_form_words
 from rota.cli.web.screens import SCREENS
 from rota.cli.web.works import Work, Works
 from rota.sched import watchdog
@@ -102,6 +106,7 @@ async def _render(request: Request, template: str, status: int = 200, **context:
             raise
         health = None
     done = request.app.state.works.get(request.query_params.get("done", ""))
+    done = done and replace(done, text=in_form_words(done.text, action_of(done.form)))
     here = f"{own_path(request.scope)}?{urlencode([each for each in request.query_params.multi_items() if each[0] != 'done'])}"
     context |= {"path": request.scope["path"], "root": request.scope.get("root_path", ""), "here": here.rstrip("?")}
     context |= {"query": request.query_params, "user": request.scope["user"], "done": done}
@@ -162,7 +167,8 @@ async def _ask(request: Request) -> Response:
     query = request.query_params
     if "again" in query:
         work = _known(request, query["again"])
-        return await _question(request, again(work.form, work.text), work.form.get("back", ""))
+        context = await forms.corrected(request.app.state.desk, work.form, work.text)
+        return await _question(request, context, work.form.get("back", ""))
     if "list" in query:  # the filters of the screen Runs, as the user has typed them
         back = f"/runs?{urlencode({name: value for name, value in query.items() if value and name != 'do'})}"
         return await _confirm(request, {**query, "rows": query["list"], "all": "yes"}, back)
@@ -172,7 +178,7 @@ async def _ask(request: Request) -> Response:
 async def _confirm(request: Request, fields: Mapping[str, str], back: str) -> Response:
     """Asks before an action. If the action is not possible, shows why on the screen from which it came."""
     try:
-        context = await ask(request.app.state.desk, fields)
+        context = await forms.opened(request.app.state.desk, fields)
     except (UsageError, Refused) as error:
         path, _, query = _local(back).partition("?")
         if not back or path not in SCREENS:
@@ -199,12 +205,16 @@ async def _do(request: Request) -> Response:
     token, back = form.get("token") or secrets.token_hex(8), _local(form.get("back", ""))
     if "ask" in form:  # the ticked rows of a list, which may be too many for an address
         return await _confirm(request, form | {"do": form["ask"]}, back)
-    action = action_of(form)
-    try:
-        words = command(action, form)
-    except UsageError as error:
-        return await _question(request, again(form, str(error)), back, 400)
-    work = await request.app.state.works.start(token, words, request.scope["user"].name, form)
+    form, unsealed = without_secrets(form)
+    desk, works = request.app.state.desk, request.app.state.works
+    if unsealed:
+        return await _question(request, await forms.corrected(desk, form, unsealed), back, 400)
+    work = works.get(token)
+    if work is None or work.failed or work.form != form:  # a repeated edit must not conflict with its own effect
+        found = await forms.sent(desk, form)
+        if isinstance(found, dict):
+            return await _question(request, found, back, 400 if found["error"] else 200)
+        work = await works.start(token, found, request.scope["user"].name, form)
     return _follow(request, token, back, done=work.done)
 
 
@@ -212,12 +222,17 @@ def _follow(request: Request, token: str, back: str, *, done: bool) -> RedirectR
     """Redirects after a command has started.
 
     If the command is still running, the user gets its progress page. If it has rejected a value, the user gets its form
-    again. Otherwise the user returns to the page `back`, which shows the result.
+    again. Otherwise the user sees the result on the page `back`, or on that of a new job.
     """
-    mark = "&" if "?" in back else "?"
-    place = f"{back}{mark}done={token}" if done else f"/work?{urlencode({'token': token, 'back': back})}"
-    if done and _known(request, token).mistyped:
+    work = _known(request, token) if done else None
+    if work is None:
+        place = f"/work?{urlencode({'token': token, 'back': back})}"
+    elif work.mistyped or (work.failed and work.form["do"] in forms.FORMS):
         place = f"/do?{urlencode({'again': token})}"
+    elif work.words[0] == "submit":  # it prints the id first
+        place = f"/job?{urlencode({'id': work.text.partition('\n')[0], 'done': token})}"
+    else:
+        place = f"{back}{'&' if '?' in back else '?'}done={token}"
     return RedirectResponse(f"{request.scope.get('root_path', '')}{place}", 303)
 
 
