@@ -98,7 +98,11 @@ _PLACE = (
     Input("queue", "Queue", hint="leave empty for the handler's queue", group=_MORE),
     Input("priority", "Priority", hint="from 0 to 9, the most urgent", group=_MORE),
 )
-_LATER, _HOURS, _A_DAY = "Run later", "Opening hours", "a date or range on each line, such as 2030-08-01/2030-08-14=Summer"
+_LATER, _HOURS, _A_DAY = (
+    "Run later",
+    "Opening hours",
+    "a date or range on each line, such as 2030-08-01/2030-08-14=Summer",
+)
 _DEAD = (*RUN_FILTERS, "limit")
 ACTIONS: dict[str, Action] = {
     "pause": Action(
@@ -228,7 +232,9 @@ ACTIONS: dict[str, Action] = {
             Input("rate", "Rate", hint="at most, such as 10/s, 100/m or 5/h"),
             Input("weight", "Weight", hint="the runs that this limit key starts in each of its turns"),
             Input("open", "Open", hint="cron expressions, such as * 9-17 * * mon-fri", group=_HOURS, separator=";"),
-            Input("closed", "Closed", hint="such as * 2-3 * * sun; separate several with ;", group=_HOURS, separator=";"),
+            Input(
+                "closed", "Closed", hint="such as * 2-3 * * sun; separate several with ;", group=_HOURS, separator=";"
+            ),
             Input("tz", "Time zone", hint="such as Europe/Paris; UTC if empty", group=_HOURS),
             Input("calendar", "Calendar", hint="the hours apply only on its business days", group=_HOURS),
         ],

@@ -2,14 +2,14 @@
 
 from typing import Any
 
-from rota.cli.actions import ACTIONS, Action, counted, subject_of
-from rota.cli.web.bulk import MOST, by_handler, named, of_dead, of_rows, redrivable
+from rota.cli.actions import ACTIONS, Action, subject_of
+from rota.cli.web.bulk import named, of_selection
 from rota.cli.web.effects import effects, of_queue
-from rota.cli.web.formats import as_json, described, of_jobs
+from rota.cli.web.formats import as_json, described
 from rota.cli.web.refusals import in_form_words
 from rota.sched.base.errors import UsageError
-from rota.sched.client.members import dead_below
 lazy from rota.cli.web.connections import Context, Desk, Query
+lazy from rota.cli.web.selections import Selection
 lazy from rota.sched.store.status import StatusView
 
 
@@ -24,8 +24,6 @@ def action_of(query: Query) -> Action:
 async def ask(desk: Desk, query: Query) -> Context:
     """The page of an action, which says what will happen."""
     action = action_of(query)
-    if "rows" in query:
-        return page(action, await of_rows(desk, action, query))
     fields = {name: query[name] for name in ("do", "id", *action.scope) if name in query}
     fields["subject"] = subject_of(fields)
     names = {each.name for each in action.inputs} - {"members", "future-only"}
@@ -44,13 +42,6 @@ async def ask(desk: Desk, query: Query) -> Context:
         names |= {"members"} if view.needs or any("children" in step for step in view.steps) else set()
         names |= {"future-only"} if view.job and view.job["schedule"] and "@" not in query["id"] else set()
         names -= {"reason"} if query["do"] == "resume" and not view.job else set()  # only a job has a record of changes
-    elif "members-of" in fields:
-        dead = await desk.client._do(dead_below(desk.client.store, fields["members-of"]))  # noqa: SLF001 - a plan without a method
-        dead = await redrivable(desk, dead)
-        fields["subject"] = counted(len(dead), "dead member")
-        fields["handlers"] = by_handler((await of_jobs(desk.client, {"dead": dead[:MOST]} if dead else {})).values())
-    elif action.command in {"redrive", "discard"}:
-        fields |= await of_dead(desk, action, fields)
     elif queue := fields.get("queue"):
         fields["effects"] = of_queue(await desk.status(), queue)
     fields |= {each.name: each.value for each in action.inputs if each.name in names}
@@ -72,6 +63,11 @@ async def _of_approval(desk: Desk, query: Query) -> dict[str, str]:
         if each.id == query.get("approval"):
             return {"subject": f"the call of {each.tool}", "call": as_json(each.args)}
     raise UsageError("this call no longer waits for an approval: someone has decided it, or its time has run out")
+
+
+async def ask_for(desk: Desk, token: str, selection: Selection) -> Context:
+    """The page of an action on several jobs or runs."""
+    return page(*await of_selection(desk, token, selection))
 
 
 def again(form: Query, error: str) -> Context:

@@ -99,7 +99,9 @@ class Argument(NamedTuple):
             found = json.loads(text, parse_float=Digits)
         except (ValueError, RecursionError) as error:
             if all(map(_is_nested, kinds)):
-                raise UsageError(f"the field “{self.field({}).label}” is not valid JSON ({error}): correct it") from None
+                raise UsageError(
+                    f"the field “{self.field({}).label}” is not valid JSON ({error}): correct it"
+                ) from None
             return text
         return text if self.schema.accepts(text) and not self.schema.accepts(plain(found)) else found
 
@@ -161,7 +163,9 @@ def _is_nested(kind: Mapping[str, Any]) -> bool:
 
 
 def _choices(kind: Mapping[str, Any]) -> Sequence[Any]:
-    return [True, False] if kind.get("type") == "boolean" else [kind["const"]] if "const" in kind else kind.get("enum", ())
+    return (
+        [True, False] if kind.get("type") == "boolean" else [kind["const"]] if "const" in kind else kind.get("enum", ())
+    )
 
 
 def _describe(kind: Mapping[str, Any]) -> str:

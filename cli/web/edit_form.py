@@ -52,7 +52,11 @@ class EditForm(Form):
         if new and self.handler:
             new = exact(new, self.handler.name, {self.handler.name: self.handler})
             check_args(self.handler.schema, {**self.row["args"], **new}, self.handler.name)
-        return [first, *(f"--arg={name}:={json.dumps(value, ensure_ascii=False)}" for name, value in new.items()), *rest]
+        return [
+            first,
+            *(f"--arg={name}:={json.dumps(value, ensure_ascii=False)}" for name, value in new.items()),
+            *rest,
+        ]
 
     async def timing(self, desk: Desk, typed: Query) -> Timing | None:
         """The ticks come from a dry run of the edit, so they include a tick that the edit keeps from the former times."""
@@ -71,7 +75,9 @@ class EditForm(Form):
             done = await client.update(job, dry_run=True, **parts)
         assert isinstance(new, Schedule)
         if done.runs:
-            notes.append(f"{counted(done.runs, 'tick that is already due runs', 'ticks that are already due run')} first.")
+            notes.append(
+                f"{counted(done.runs, 'tick that is already due runs', 'ticks that are already due run')} first."
+            )
         if done.skipped:
             notes.append("it skips ticks whose period has had its run, or that it has missed.")
         return timing_of(new, map(datetime.fromisoformat, done.next_ticks), [*notes, *warnings], is_new=True)

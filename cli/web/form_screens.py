@@ -2,11 +2,15 @@
 
 import shlex
 
+from rota.cli.web import trends
 from rota.cli.web.connections import Context, Desk, Query
 from rota.cli.web.filters import filled
 from rota.cli.web.screen import Screen
 from rota.sched.base.errors import UsageError
 from rota.sched.client.approvals import FILTERS
+from rota.sched.model.limits.gates import ALL_QUEUES
+from rota.sched.store.common.limits.pause_changes import KEPT, pause_changes
+from rota.sched.store.transaction import transaction
 
 PAGE = 50
 """The approvals on a page."""
@@ -42,6 +46,21 @@ async def approvals(desk: Desk, query: Query) -> Context:
 async def calendars(desk: Desk, _: Query) -> Context:
     """The stored calendars."""
     return {"command": "rota calendars list", "calendars": await desk.client.calendars()}
+
+
+async def queues(desk: Desk, query: Query) -> Context:
+    """Queues, workers and limits, with the record of their pauses."""
+    client, status = desk.client, await desk.status()
+    names, stopped = {each["name"] for each in status.queues}, set[str]()
+    if any(each["name"] == ALL_QUEUES for each in status.limits):
+        found = await client.run(transaction(reads=True)(client.store.named_limits)([ALL_QUEUES]))
+        stopped = {name for name in names for each in found.values() if each.covers(name, "", None)}
+    return await trends.queues(desk, query) | {
+        "of_queues": {f"queue:{name}" for name in names},
+        "stopped": stopped,
+        "pauses": await client.run(pause_changes(client.store)),
+        "kept": KEPT,
+    }
 
 
 SCREENS = {

@@ -30,7 +30,12 @@ class LimitForm(Form):
             edited |= {*HOURS}
         if any(values[name] for name in edited & {*HOURS}):
             edited |= {*_OF_HOURS}
-        words = [word for name, each in fields.items() if name in edited and values[name] for word in each.options(values[name])]
+        words = [
+            word
+            for name, each in fields.items()
+            if name in edited and values[name]
+            for word in each.options(values[name])
+        ]
         words += [option("key", self.hidden["key"])] if "key" in self.hidden else []
         if not edited - {"key"}:
             raise UsageError("there is nothing to save: change a field first")
@@ -45,7 +50,11 @@ async def limit_form(desk: Desk, query: Query) -> Form:
     if asked != "id":
         check_limit_name(name)
     keys = limit.own.get("keys", {})
-    own = keys.get(given_key(query["key"]), {}) if keyed else {rule: limit.own[rule] for rule in limit.own.keys() - {"keys"}}
+    own = (
+        keys.get(given_key(query["key"]), {})
+        if keyed
+        else {rule: limit.own[rule] for rule in limit.own.keys() - {"keys"}}
+    )
     values = {"running": str(own.get("running", "")), "rate": rate_text(own["rate"]) if "rate" in own else ""}
     values |= {"weight": str(own.get("weight", ""))} if keyed else _of_hours(own)
     hidden = {each: query[each] for each in ("id", "key", "new") if each in query and each != asked}

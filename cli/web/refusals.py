@@ -9,7 +9,7 @@ _PARSER = re.compile(r"\AUsage: .*?^Error: ", re.DOTALL | re.MULTILINE)
 _OPTION = re.compile(
     r"""`[^`\n]*`                                    # a command to type
     | \s\(option\s--(?P<named>[a-z-]+)\)
-    | '--(?P<quoted>[a-z-]+)'(?=:)                   # as the parser names it
+    | (?<=for\s)'--(?P<quoted>[a-z-]+)'(?=:)                  # as the parser names it
     | (?<!\w)(?:'[^'\n]*'|"[^"\n]*")                 # a value
     | (?<![\w-])--(?P<bare>[a-z][a-z-]*)(?:\s\(`\w+`[^()]*\))?  # perhaps with its name in Python
     """,

@@ -8,6 +8,7 @@ from typing import Any
 from rota.cli.actions import runs_of
 from rota.cli.render.load import calendars_of, forecast
 from rota.cli.render.status import scheduled
+from rota.cli.web import form_screens
 from rota.cli.web.batches import members
 from rota.cli.web.charts import STRIP, Bar, bars, strip
 from rota.cli.web.connections import FORECAST, Context, Desk, Query
@@ -16,7 +17,7 @@ from rota.cli.web.formats import code, described, duration, plain
 from rota.cli.web.job_screen import job
 from rota.cli.web.run_lists import runs, runs_form
 from rota.cli.web.screen import Screen
-from rota.cli.web.trends import handlers, queues
+from rota.cli.web.trends import handlers
 from rota.sched.base.durations import count_text, seconds
 from rota.sched.model.dead import PORTION, has_cause
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS
@@ -124,10 +125,11 @@ SCREENS = {
     "/schedules": Screen("Schedules", "schedules.html", schedules, lambda _: {"names": JOB_FILTERS}),
     "/runs": Screen("Runs", "runs.html", runs, runs_form),
     "/dead": Screen("Dead", "dead.html", dead, lambda _: {"names": RUN_FILTERS}),
-    "/queues": Screen("Queues", "queues.html", queues),
+    "/queues": Screen("Queues", "queues.html", form_screens.queues),
     "/load": Screen("Next 24 hours", "load.html", load, lambda _: {"names": JOB_FILTERS}),
     "/handlers": Screen("Handlers", "handlers.html", handlers, lambda _: {"known": ()}),
     "/job": Screen("Job", "job.html", job, listed=False),
     "/members": Screen("Members", "members.html", members, listed=False),
+    **form_screens.SCREENS,
 }
 """The screens by their paths."""

@@ -32,6 +32,7 @@ _OF_JOBS = (
         "run_checkpoint",
         "run_start",
         "pause",
+        "pause_change",
         "ended_schedule",
         "calendar",
     ),

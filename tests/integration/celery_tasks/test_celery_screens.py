@@ -82,7 +82,7 @@ def test_the_console_names_tasks_and_cannot_reveal_or_overwrite_their_arguments(
     browser.open(f"{console.url}/do?do=update&id={ID}")
     browser.sees("rota update --arg")
     browser.fill("queue", "other")
-    browser.press("Edit")
+    browser.press("Save")
     browser.until("the answer", lambda: "done=" in browser.driver.current_url)
     job = client.get(ID).job
     assert (job["queue"], job["args"]["card"]) == ("other", SECRET)

@@ -251,7 +251,7 @@ def leaves(group, words=()):
 
 COMMANDS = dict(leaves(typer.main.get_command(commands)))
 MAY_BE_EMPTY = {
-    "--reason": {"cancel", "pause", "resume", "trigger", "update", "discard", "limits pause"},
+    "--reason": {"cancel", "pause", "resume", "trigger", "update", "discard", "limits pause", "limits resume"},
     "--tenant": {"access allow", "access revoke"},
     "--key": {"limits set", "limits unset", "limits pause", "limits resume"},
 }
@@ -314,7 +314,7 @@ def test_a_form_with_an_empty_part_of_its_selection_is_refused(name, empty):
 
 @pytest.mark.parametrize("name", [each.name for each in actions.ACTIONS["update"].inputs])
 def test_a_field_that_the_user_has_emptied_does_not_restore_the_default(name):
-    with pytest.raises(UsageError, match=f"the field {name} is empty"):
+    with pytest.raises(UsageError, match=r"the field “.+” is empty"):
         actions.command(actions.ACTIONS["update"], {"id": "nightly", name: "", f"was:{name}": "Europe/Paris"})
 
 
