@@ -1,34 +1,35 @@
 """Gathers what each screen shows. A screen reads a bounded part of the store, however many jobs and runs it has."""
 
-import asyncio
 from collections.abc import Mapping, Sequence
-from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from rota.cli.actions import runs_of
-from rota.cli.render.load import calendars_of, forecast
-from rota.cli.render.status import scheduled
 from rota.cli.web import form_screens
 from rota.cli.web.batches import members
-from rota.cli.web.charts import STRIP, Bar, bars, strip
-from rota.cli.web.connections import FORECAST, Context, Desk, Query
-from rota.cli.web.filters import filled, keywords, limit_of, searched
-from rota.cli.web.formats import code, described, duration, plain
+from rota.cli.web.charts import Bar, bars
+from rota.cli.web.connections import Context, Desk, Query
+from rota.cli.web.filters import filled, keywords, searched
+from rota.cli.web.find import find
+from rota.cli.web.formats import duration
+from rota.cli.web.gaps import gaps_screen
 from rota.cli.web.job_screen import job
+from rota.cli.web.paging import Rows, read_page, slice_of
 from rota.cli.web.run_lists import runs, runs_form
+from rota.cli.web.schedule_screens import load, schedules, spike
 from rota.cli.web.screen import Screen
 from rota.cli.web.trends import handlers
-from rota.sched.base.durations import count_text, seconds
+from rota.sched.base.durations import count_text
 from rota.sched.model.dead import PORTION, has_cause
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS
 from rota.sched.model.waits import WAITING
-from rota.sched.store.views import RECENT, Row, RunRow
+from rota.sched.store.common.late_lists import LISTED
+from rota.sched.store.views import Row
 
 
 async def now(desk: Desk, _: Query) -> Context:
     """The health of the whole system, and the last hour."""
     status = await desk.status()
-    deaths = await described(desk.client, [run async for run in desk.client.dead(recent=True, limit=5)])
+    deaths = await read_page(desk, Rows("dead", {}), 5)
     ended, slowest = sum(each["ended"] for each in status.hour), max(each["late_s"] for each in status.hour)
     runs, late = [], []
     for each in status.hour:
@@ -37,7 +38,8 @@ async def now(desk: Desk, _: Query) -> Context:
         late.append(Bar(each["late_s"], at, duration(each["late_s"])))
     return {
         "command": "rota status",
-        "scheduled": scheduled(status),
+        "listed": LISTED,
+        "died": sum(each["dead"] for each in status.hour),
         "waiting": [*WAITING.values()],
         "troubles": [(word, *status.problem(word)) for word in status.degraded],
         "deaths": deaths,
@@ -50,33 +52,19 @@ async def now(desk: Desk, _: Query) -> Context:
     }
 
 
-async def schedules(desk: Desk, query: Query) -> Context:
-    """All schedules, each with its latest outcomes."""
-    found = desk.client.schedules(recent=True, limit=limit_of(query), **keywords(filled(query, JOB_FILTERS)))
-    rows = await described(desk.client, [row async for row in found])
-    past = await desk.client.last_runs([row["id"] for row in rows], STRIP)
-    jobs = [(row, _strip(past[row["id"]][::-1])) for row in rows]
-    return {"jobs": jobs, "kind": "schedule", **searched("rota jobs --schedules", query, JOB_FILTERS)}
-
-
-def _strip(latest: Sequence[RunRow]) -> Any:
-    states = [run["state"] for run in latest]
-    counts = ", ".join(f"{states.count(each)} {each}" for each in sorted(set(states)))
-    marks = [
-        (run["state"], f"{plain(run['scheduled_for'])}: {run['state']} {code(run['reason']).striptags()}".strip())
-        for run in latest
-    ]
-    return strip(marks, f"the latest runs: {counts}" if latest else "no run has ended yet")
-
-
 async def dead(desk: Desk, query: Query) -> Context:
-    """Dead runs, grouped by their cause. Each row comes with the options that select its runs."""
-    filters = filled(query, RUN_FILTERS)
-    found = desk.client.causes(limit=limit_of(query), **keywords(filters))
-    recent = desk.client.dead(recent=True, limit=PORTION, **keywords(filters))
-    latest = await desk.client.judged([run async for run in recent])
-    causes = [(row, runs_of(row, filters), _refusal(row, latest)) async for row in found]
-    return {"causes": causes, "kind": "dead", "searched": RECENT, **searched("rota dead --causes", query, RUN_FILTERS)}
+    """Dead runs, grouped by their cause. Each row comes with the options that select its runs.
+
+    One step of a search counts a bounded number of dead runs. The field `older` is the cursor of that step, and `after` pages
+    through its causes.
+    """
+    client, filters = desk.client, filled(query, RUN_FILTERS)
+    step = await client.causes_step(keywords(filters), query.get("older") or None)
+    page = slice_of(step.rows, query)
+    latest = await client.judged((await client.search_page("dead", keywords(filters), limit=PORTION)).rows)
+    causes = [(row, runs_of(row, filters), _refusal(row, latest)) for row in page.rows]
+    shown = {"causes": causes, "page": page, "step": step, "counted": sum(row["runs"] for row in step.rows)}
+    return {"kind": "dead", **shown, **searched("rota dead --causes", query, RUN_FILTERS)}
 
 
 def _refusal(cause: Mapping[str, Any], latest: Sequence[Row]) -> str | None:
@@ -85,39 +73,9 @@ def _refusal(cause: Mapping[str, Any], latest: Sequence[Row]) -> str | None:
     None if one of them can be redriven, or if some are not in `latest`, the recent dead runs that were checked.
     """
     alike = (run for run in latest if all(run[name] == cause[name] for name in ("queue", "handler")))
+    alike = (run for run in alike if cause["first_at"] <= run["died_at"] <= cause["last_at"])
     whys = [run["refusal"] for run in alike if run["refusal"] and has_cause(run["reason"], cause["cause"])]
     return whys[0] if len(whys) >= cause["runs"] else None
-
-
-async def load(desk: Desk, query: Query) -> Context:
-    """The load of all schedules in the next 24 hours."""
-    jitter = seconds(query.get("jitter") or "5m", "jitter")
-    filters = filled(query, JOB_FILTERS)
-
-    async def read() -> tuple[Row, list[str]]:
-        found = [dict(row) async for row in desk.client.schedules(recent=True, limit=RECENT, **keywords(filters))]
-        calendars = await desk.client.run(calendars_of(desk.client.store, found))
-        return await asyncio.to_thread(forecast, found, calendars, jitter)
-
-    value, broken = await desk.shared("forecast", read, repr((filters, jitter)), FORECAST)
-    start = datetime.fromisoformat(value["from"]).astimezone(UTC)
-
-    def chart(name: str) -> Any:
-        minutes = value[name]
-        tens = [max(minutes[n : n + 10]) for n in range(0, len(minutes), 10)]
-        times = (start + timedelta(minutes=10 * n) for n in range(len(tens)))
-        spots = [Bar(most, f"{at:%H:%M}", f"up to {most} a minute") for most, at in zip(tens, times, strict=True)]
-        return bars(spots, f"runs that start in the next 24 hours, at most {max(minutes)} in a minute")
-
-    return {
-        "load": value,
-        "kind": "schedule",
-        "broken": broken,
-        "due": chart("per_minute"),
-        "spread": chart("per_minute_with_jitter"),
-        "jitter": jitter,
-        **searched("rota load", query, JOB_FILTERS, "jitter"),
-    }
 
 
 SCREENS = {
@@ -128,7 +86,10 @@ SCREENS = {
     "/queues": Screen("Queues", "queues.html", form_screens.queues),
     "/load": Screen("Next 24 hours", "load.html", load, lambda _: {"names": JOB_FILTERS}),
     "/handlers": Screen("Handlers", "handlers.html", handlers, lambda _: {"known": ()}),
+    "/find": Screen("Search", "find.html", find, lambda _: {}, listed=False),
+    "/spike": Screen("Schedules of a minute", "spike.html", spike, listed=False),
     "/job": Screen("Job", "job.html", job, listed=False),
+    "/gaps": Screen("Gaps", "gaps_screen.html", gaps_screen, listed=False),
     "/members": Screen("Members", "members.html", members, listed=False),
     **form_screens.SCREENS,
 }
