@@ -10,9 +10,11 @@ from selenium.webdriver.support.select import Select
 from tests.conftest import BOUND
 from tests.integration.conftest import fleet_on
 from tests.integration.console.test_console import browser, console, open_window
+from tests.schedule import repeat
 
 __all__ = ["browser", "console", "open_window"]
 pytestmark = pytest.mark.xdist_group("browser")
+ARGUMENTS = {"arg:order": "7", "arg:customer.name": "Ada", "secret:customer.phrase": "rumpelstiltskin"}
 
 
 @pytest.fixture(params=["rabbitmq", "store"])
@@ -27,28 +29,24 @@ def fleet(request, store_url, tmp_path):
         yield fleet
 
 
-def test_an_operator_creates_changes_and_decides(fleet, console, browser):
-    def fill(heading, fields):
-        browser.sees(heading)
-        browser.driver.execute_script("document.querySelectorAll('.ask details').forEach((each) => each.open = true)")
-        for name, value in fields.items():
-            browser.fill(name, value)
-        SHOT(browser, heading)
+def fill(browser, heading, fields):
+    browser.sees(heading)
+    browser.driver.execute_script("document.querySelectorAll('.ask details').forEach((each) => each.open = true)")
+    for name, value in fields.items():
+        browser.fill(name, value)
 
-    arguments = {"arg:order": "7", "arg:customer.name": "Ada", "secret:customer.phrase": "rumpelstiltskin"}
+
+def test_an_operator_submits_a_job_with_a_secret_and_decides_its_calls(fleet, console, browser):
     with Client.open(fleet.store) as client:
         browser.open(f"{console.url}/new")
-        SHOT(browser, "new")
         browser.press("refund")
-        fill("New job for refund", arguments)
+        fill(browser, "New job for refund", ARGUMENTS)
         Select(browser.driver.find_element(By.NAME, "arg:express")).select_by_value("true")
         browser.press("Submit")
         browser.sees("rota submit")
         assert "rumpel" not in browser.driver.page_source
-        SHOT(browser, "submitted")
         (approval, _) = fleet.until("the approvals", lambda: [*client.approvals()])
         browser.press("Approvals")
-        SHOT(browser, "approvals")
         for verb, tool, answer in (("Approve", "pay", "approved pay"), ("Deny", "ship", "denied ship")):
             browser.press(verb, tool)
             browser.sees(f"{verb} the call of {tool}")
@@ -57,29 +55,31 @@ def test_an_operator_creates_changes_and_decides(fleet, console, browser):
             browser.sees(answer)
         browser.sees("No call waits for an approval.")
         assert client.wait(approval.job_id, BOUND) == ["nikstlitslepmur", True, True, False]
+    assert browser.complaints() == []
 
-        browser.press("Calendars")
+
+@pytest.mark.parametrize("fleet", [repeat("rabbitmq"), "store"], indirect=True)
+def test_an_operator_changes_a_calendar_a_schedule_and_a_limit(fleet, console, browser):
+    with Client.open(fleet.store) as client:
+        browser.open(f"{console.url}/calendars")
         browser.press("New calendar")
-        fill("Closed days", {"id": "office", "weekend": "mon", "closed": "2099-08-01=Party\n2099-08-03"})
+        fill(browser, "Closed days", {"id": "office", "weekend": "mon", "closed": "2099-08-01=Party\n2099-08-03"})
         browser.press("Save")
         browser.sees("2 closed and 0 open dates")
-        SHOT(browser, "calendars")
 
         browser.open(f"{console.url}/new?schedule=yes")
         browser.press("refund")
         timing = {"name": "weekly", "cron": "0 9 1 1 *", "calendar": "office", "roll": "next"}
-        fill("New schedule for refund", arguments | timing)
+        fill(browser, "New schedule for refund", ARGUMENTS | timing)
         browser.press("Create")
         browser.sees("Not saved yet")
-        SHOT(browser, "preview")
         assert ("only in January" in browser.text, "rumpel" in browser.driver.page_source) == (True, False)
         browser.press("Create")
         browser.press("Edit")
-        fill("The current timing", {"cron": "30 7 1 1 *"})
+        fill(browser, "The current timing", {"cron": "30 7 1 1 *"})
         client.update("weekly", tz="Asia/Tokyo")
         browser.press("Save")
         browser.sees("Time zone was “UTC”, and is now “Asia/Tokyo”.")
-        SHOT(browser, "conflict")
         browser.press("Preview")
         browser.sees("07:30:00 Asia/Tokyo")
         browser.press("Save")
@@ -88,21 +88,20 @@ def test_an_operator_creates_changes_and_decides(fleet, console, browser):
         queue = client.get("weekly").job["queue"]
         browser.press("Queues")
         browser.press("New limit")
-        fill("Concurrent runs", {"id": f"queue:{queue}", "rate": "fast", "open": "* 9-17 * * *", "calendar": "office"})
+        fill(
+            browser,
+            "Concurrent runs",
+            {"id": f"queue:{queue}", "rate": "fast", "open": "* 9-17 * * *", "calendar": "office"},
+        )
         browser.press("Save")
-        fill("(field “Rate”)", {"rate": "5/s"})
+        fill(browser, "(field “Rate”)", {"rate": "5/s"})
         browser.press("Save")
         browser.sees("5/s, open '* 9-17 * * *' UTC on business days of office")
         for verb, reason in (("Pause", "the bank is down"), ("Resume", "the bank is back")):
             browser.press(verb, queue)
-            fill(f"{verb} queue {queue}", {"reason": reason})
+            fill(browser, f"{verb} queue {queue}", {"reason": reason})
             browser.confirm()
             browser.sees(f"rota {verb.lower()} --queue")
         browser.sees("the bank is back")
         browser.sees("the bank is down")
-        SHOT(browser, "queues")
-    assert browser.complaints() == []
-
-
-def SHOT(browser, name):
-    browser.driver.set_window_size(1100, 1300); browser.driver.save_screenshot(f"/tmp/forms-shots/{name.replace(' ', '_')}.png")
+    assert ["400" in each for each in browser.complaints()] == [True]  # the page with the conflict

@@ -114,8 +114,13 @@ def test_a_job_gets_typed_arguments_and_sealed_secrets_and_is_stored_once(client
     sealed = sealing.seal(SECRET)
     assert sealed[sealing.SEAL] not in wrong.source + done.source
     assert job["args"] == {
-        "order": 7, "login": {"user": ODD, "phrase": sealed}, "price": "0.10000000000000000001",
-        "note": "007", "mode": "cash", "urgent": True, "codes": [sealed],
+        "order": 7,
+        "login": {"user": ODD, "phrase": sealed},
+        "price": "0.10000000000000000001",
+        "note": "007",
+        "mode": "cash",
+        "urgent": True,
+        "codes": [sealed],
     }
 
 
