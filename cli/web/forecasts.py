@@ -62,7 +62,7 @@ class Forecasts:
 
         key: identifies the filters and the jitter. An age such as `2h` is another time in `which` at each call.
         """
-        slot = self._slots[key] = self._slots.pop(key, None) or _Slot()
+        slot = self._slots[key] = self._slots.pop(key, _Slot())  # the latest key is last
         for old in [*self._slots][:-KEPT]:
             if task := self._slots.pop(old).task:
                 task.cancel()

@@ -59,7 +59,7 @@ async def read_page(desk: Desk, of: Rows, limit: int, after: str | None = None) 
 async def page_of(desk: Desk, of: Rows, query: Query) -> Paged:
     """Reads the page that an address asks for with `limit` and `after`, and counts the list."""
     page = await read_page(desk, of, limit_of(query), query.get("after") or None)
-    if page.total.exact:
+    if page.total.exact or (page.stopped and not query.get("after")):  # a count would only repeat this search
         return page
     counted = await count_of(desk, of, query)
     return page._replace(total=counted) if counted.n >= page.total.n else page
