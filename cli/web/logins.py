@@ -75,7 +75,8 @@ def _key(password: str) -> bytes:
 
 @cache
 def _template() -> jinja2.Template:
-    return jinja2.Template((Path(__file__).parent / "templates/login.html").read_text("utf-8"), autoescape=True)
+    files = jinja2.FileSystemLoader(Path(__file__).parent / "templates")
+    return jinja2.Environment(loader=files, autoescape=True).get_template("login.html")
 
 
 def login_page(request: Request, back: str, name: str = "", error: str = "") -> HTMLResponse:

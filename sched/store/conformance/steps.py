@@ -300,7 +300,7 @@ def test_a_call_keeps_its_checkpoint_and_its_latest_error_until_it_ends(house: H
     assert (ended.call_of, ended.error, ended.attempts) == ("pay", "KeyError: 'Łódź'", 2)
     assert json.loads(str(ended.result)) == ["Łódź"]
     assert flow.keep(ends=[_call("pay", error="late")]) == flow.steps() == [ended]
-    shown, _ = house.run(_common.shown(flow.store, flow.id, [flow.run.key.scheduled_for]))
+    shown, *_ = house.run(_common.shown(flow.store, flow.id, [flow.run.key.scheduled_for]))
     assert [(row["step_name"], row["error"]) for row in shown] == [("pay", ended.error)]
 
 
