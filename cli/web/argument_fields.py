@@ -107,7 +107,7 @@ class Argument(NamedTuple):
 
 
 def arguments_of(schema: Mapping[str, Any], depth: int = DEPTH) -> list[Argument]:
-    """The arguments of a handler, in its own order."""
+    """The arguments of a handler, the required ones first. Postgres keeps the order of only these."""
     whole = linked(schema)
     found = [*_members(whole, (), depth)]
     if (others := whole.get("additionalProperties", True)) is not False:
@@ -117,8 +117,9 @@ def arguments_of(schema: Mapping[str, Any], depth: int = DEPTH) -> list[Argument
 
 
 def _members(schema: Schema, path: tuple[str, ...], depth: int) -> Iterator[Argument]:
-    for name, each in schema.get("properties", {}).items():
-        own, required = linked(each if isinstance(each, dict) else {}), name in schema.get("required", ())
+    members, needed = schema.get("properties", {}), schema.get("required", ())
+    for name in dict.fromkeys([*(each for each in needed if each in members), *members]):
+        own, required = linked(members[name] if isinstance(members[name], dict) else {}), name in needed
         if required and own.get("properties") and depth > 1:
             yield from _members(own, (*path, name), depth - 1)
         else:

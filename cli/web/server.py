@@ -249,8 +249,8 @@ def _follow(request: Request, token: str, back: str, *, done: bool) -> RedirectR
         place = f"/work?{urlencode({'token': token, 'back': back})}"
     elif work.mistyped or (work.failed and work.form["do"] in forms.FORMS):
         place = f"/do?{urlencode({'again': token})}"
-    elif work.words[0] == "submit":  # it prints the id first
-        place = f"/job?{urlencode({'id': work.text.partition('\n')[0], 'done': token})}"
+    elif work.job:
+        place = f"/job?{urlencode({'id': work.job, 'done': token})}"
     else:
         place = f"{back}{'&' if '?' in back else '?'}done={token}"
     return _redirect(request, place)

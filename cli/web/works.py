@@ -41,6 +41,8 @@ class Work:
     stopped: bool = False
     mistyped: bool = False
     """Whether the command has refused a value, so that the user should correct the form."""
+    job: str = ""
+    """The id of the job that the command has submitted."""
 
     @property
     def shown(self) -> str:
@@ -77,6 +79,9 @@ class Work:
         if "targets" in self.form and not self.mistyped:  # the command prints a line for each row that it changes
             told.append(summary.replace("{}", f"{len(out.splitlines()):,}", 1))
             out = b""
+        elif words[0] == "submit" and not self.failed:
+            self.job, out = out.decode().strip(), b""
+            told.append(f"Job {self.job} is stored.")
         said = (out + errors).decode(errors="replace").strip().splitlines()
         told += [f"{len(said) - SHOWN:,} earlier lines are left out."] * (len(said) > SHOWN)
         self.text = "\n".join([*told, *(line.removeprefix("rota: ") for line in said[-SHOWN:])])

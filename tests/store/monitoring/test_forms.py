@@ -269,7 +269,7 @@ def test_queues_have_one_resume_each_and_keep_the_reasons(place, client, get, mo
     assert len(client.run(pause_changes.pause_changes(client.store))) == 5
     monkeypatch.setattr(pause_changes, "KEPT", 3)
     client.resume_all(reason="done")
-    assert place.sql(f"select count(*) from {place.store.prefix}pause_change")[0][0] == 3
+    assert place.sql(f"select count(*) from {place.store.prefix}pause_change") == [3]
 
 
 @pytest.mark.parametrize(
