@@ -236,7 +236,7 @@ def resume(client: Client, **which: Any) -> None:
         _pause_or_resume("resume", client, **which)
         return
     was_paused = bool(_pause_of_all(client))
-    client.resume_all()
+    client.resume_all(reason=which["reason"])
     words = "resumed" if was_paused else "there was no `rota pause --all` to end"
     output.report({"id": "all queues", "paused": False, "changed": was_paused}, f"all queues: {words}")
 

@@ -62,6 +62,7 @@ def list_(client: Client) -> None:
         "calendar": text("--open and --closed name only minutes of this calendar's business days.", "NAME"),
         **KEY,
         "weight": count("The limit key's share: the runs that it starts per round-robin turn. Default: 1."),
+        "unset": repeated("Remove this rule: running, rate, weight, open or closed. Repeatable.", "RULE"),
     },
     group=group,
 )
@@ -74,7 +75,7 @@ def set_(name: Name, client: Client, tz: str | None, calendar: str | None, **rul
     hours = {which: cron(texts, **days) for which in ("open", "closed") if (texts := rules.pop(which))}
     if days and not hours:
         raise UsageError(f"--{min(days)} belongs to opening hours: give --open or --closed, too")
-    rules.update(hours)
+    rules.update(hours, unset=rules["unset"] or ())
     client.set_limit(name, **rules)
     _report(client, name)
 
@@ -110,14 +111,14 @@ def pause(name: Name, client: Client, span: str | None, key: str | None, reason:
     _report(client, name)
 
 
-@command("rota limits resume stripe", "rota limits resume stripe --key acme", options=KEY, group=group)
-def resume(name: Name, client: Client, key: str | None) -> None:
+@command("rota limits resume stripe", "rota limits resume stripe --key acme", options=KEY | REASON, group=group)
+def resume(name: Name, client: Client, key: str | None, reason: str | None) -> None:
     """End the pause of a limit, and close its breaker.
 
     Without --key, this also resumes all of its limit keys.
     """
     before = _row(client, name)
-    client.resume_limit(name, key=key)
+    client.resume_limit(name, key=key, reason=reason)
     _report(client, name)
     keys = [each["key"] for each in before.get("paused_keys", ())]
     if key is not None and given_key(key) not in keys:

@@ -10,10 +10,10 @@ until its limits have room. A published run uses a *slot* in each of its limits.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, cast
 
 from rota.sched.base.arguments import MOST, check_count, check_filled, check_text, quoted
 from rota.sched.base.durations import UNITS, duration_text
@@ -172,7 +172,7 @@ class EnforceLimits:
 
 @dataclass(frozen=True, slots=True)
 class SetLimit:
-    """Sets rules of a limit, or of one of its keys. A field that is None leaves that rule unchanged."""
+    """Sets rules of a limit, or of one of its keys. A field that is None leaves that rule unchanged, unless `unset` names it."""
 
     name: str
     key: str | None = None
@@ -181,9 +181,18 @@ class SetLimit:
     weight: int | None = None
     open: Schedule | None = None
     closed: Schedule | None = None
+    unset: Iterable[str] = ()
 
     def __post_init__(self) -> None:
         check_limit_name(self.name)
+        if isinstance(self.unset, str | bytes) or not isinstance(cast("object", self.unset), Iterable):
+            raise UsageError(f"unset is {quoted(self.unset)}: give a list of rules, such as ['rate']")
+        object.__setattr__(self, "unset", tuple(self.unset))
+        for name in self.unset:
+            if name not in ("running", "rate", "weight", *HOURS) or getattr(self, name) is not None:
+                raise UsageError(
+                    f"unset has {quoted(name)}: give running, rate, weight, open or closed, and do not set that rule, too"
+                )
         for name in ("running", "weight"):
             if getattr(self, name) is not None:
                 check_count(getattr(self, name), name)
@@ -194,7 +203,7 @@ class SetLimit:
                 raise UsageError("hours apply to a whole limit: leave out the key, or set them for tenant:NAME")
         elif self.weight is not None:
             raise UsageError("weight sets the share of one limit key: give a key, too")
-        if not self.rules:
+        if not (self.rules or self.unset):
             raise UsageError("nothing to set: give running, rate, open, closed, or a limit key with its weight")
 
     @property
@@ -203,13 +212,16 @@ class SetLimit:
 
     def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:  # noqa: ARG002 - as the others
         if self.key is None:
-            return replace(old, own={**old.own, **self.rules})
+            return replace(old, own=self._over(old.own))
         if old.key is None:
             raise without_keys(old.name)
         keys = dict(old.own.get("keys", {}))
         key = given_key(self.key)
-        keys[key] = {**keys.get(key, {}), **self.rules}
-        return replace(old, own={**old.own, "keys": keys})
+        keys[key] = self._over(keys.get(key, {}))
+        return replace(old, own=given({**old.own, "keys": {name: own for name, own in keys.items() if own} or None}))
+
+    def _over(self, rules: Mapping[str, Any]) -> dict[str, Any]:
+        return {name: rule for name, rule in rules.items() if name not in self.unset} | self.rules
 
 
 @dataclass(frozen=True, slots=True)

@@ -76,6 +76,8 @@ class PauseLimit:
     """Pause or resume only this key."""
     spared: tuple[str, ...] = ()
     """The queues that a pause of ALL_QUEUES leaves out."""
+    recorded: bool = True
+    """False if Rota itself pauses the limit. The record of pauses has those of whole limits that users have asked for."""
 
     def __post_init__(self) -> None:
         check_text(self.name, "limit name", 1_000)
