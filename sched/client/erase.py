@@ -70,7 +70,7 @@ class _Erase:
 
     def rounds(self) -> Plan[None]:
         for _ in range(ROUNDS):
-            yield self.store.limits(PauseLimit(f"tenant:{self.tenant}", None, self.by, _PAUSE))
+            yield self.store.limits(PauseLimit(f"tenant:{self.tenant}", None, self.by, _PAUSE, recorded=False))
             yield self.store.limits(EnforceLimits())
             yield self.erasure.adopt_alerts()
             yield from self._cancel()

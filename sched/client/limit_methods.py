@@ -46,6 +46,7 @@ class LimitMethods(Base):
         closed: Schedule | None = None,
         key: str | None = None,
         weight: int | None = None,
+        unset: Iterable[str] = (),
         connection: object | None = None,
     ) -> Plan[None]:
         """Sets rules of a limit, which also apply to waiting runs. They override the code's. Other rules stay as they are.
@@ -59,6 +60,7 @@ class LimitMethods(Base):
             open, closed: the opening hours of the whole limit, as for `Limit`.
             key: set the rules only for this limit key. "" stands for the runs without one.
             weight: the runs that this limit key starts in each of its turns.
+            unset: the names of rules to remove, such as ["rate"]. Those of the code then apply again.
             connection: changes the limit in a transaction of yours, as for `submit`. Schedulers wait until that transaction ends,
                 so make this call its last statement.
 
@@ -66,7 +68,8 @@ class LimitMethods(Base):
             UsageError: an argument is invalid, the limit would never open, or you give `key` for a limit without keys.
             NotFound: no worker has announced a limit with this name.
         """
-        return (yield from _changing(self.store, SetLimit(name, key, running, rate, weight, open, closed), connection))
+        change = SetLimit(name, key, running, rate, weight, open, closed, unset)
+        return (yield from _changing(self.store, change, connection))
 
     @request
     def unset_limit(self, name: str, *, key: str | None = None, connection: object | None = None) -> Plan[None]:
@@ -105,12 +108,23 @@ class LimitMethods(Base):
             yield from outlasting_begun(self.store, Filter(queue=queue))
 
     @request
-    def resume_limit(self, name: str, *, key: str | None = None, connection: object | None = None) -> Plan[None]:
+    def resume_limit(
+        self,
+        name: str,
+        *,
+        key: str | None = None,
+        by: str | None = None,
+        reason: str | None = None,
+        connection: object | None = None,
+    ) -> Plan[None]:
         """Ends the pause of a limit or of one limit key, and closes its breaker. Without `key`, this resumes all limit keys, too.
 
-        Takes its arguments as `set_limit` does, and raises the same errors.
+        Takes its arguments as `pause_limit` does, and raises the same errors. Only the resume of a whole limit takes a `reason`.
         """
-        return (yield from _changing(self.store, PauseLimit(name, 0, "", key=key), connection))
+        who = Pause(self._by(by), reason)
+        if key is not None and reason:
+            raise UsageError("reason is only recorded for a whole limit: leave it out, or leave out the key")
+        return (yield from _changing(self.store, PauseLimit(name, 0, who.by, who.reason, key=key), connection))
 
     @request
     def pause_all(
@@ -140,6 +154,11 @@ class LimitMethods(Base):
         yield from outlasting_begun(self.store, Filter())
 
     @request
-    def resume_all(self) -> Plan[None]:
-        """Ends the pause of `pause_all`, if there is one. Queues, limits and jobs that were paused one by one stay paused."""
-        return (yield from _changing(self.store, PauseLimit(ALL_QUEUES, 0, ""), None))
+    def resume_all(self, *, by: str | None = None, reason: str | None = None) -> Plan[None]:
+        """Ends the pause of `pause_all`, if there is one. Queues, limits and jobs that were paused one by one stay paused.
+
+        Args:
+            by, reason: as for `pause_limit`.
+        """
+        who = Pause(self._by(by), reason)
+        return (yield from _changing(self.store, PauseLimit(ALL_QUEUES, 0, who.by, who.reason), None))

@@ -338,6 +338,8 @@ pause = _table(
     *map(_column, ("paused_by", "paused_at", "paused_reason", "paused_until")),
 )
 """All pauses (`sched/store/pauses.py`)."""
+pause_change = _table("pause_change", "id", "target did changed_by changed_at", "reason tenant")
+"""The latest pauses and resumes of limits (`sched/store/common/limits/pause_changes.py`)."""
 handler = _table("handler", "name app", "queue args_schema options seen_at", "declarations")
 served = _table("served", "queue app", "seen_at")
 event = _table("event", "number", "type at queue", "job_id scheduled_for name handler tenant attempts reason")

@@ -117,8 +117,9 @@ def test_every_screen_fits_a_phone_and_passes_axe(fleet, console, browser, theme
         "/do?rows=dead&all=yes&do=redrive",
         "/handlers?handler=fail",
         "/members?id=batch&state=dead",
+        "/gaps?id=hourly",
     ]
-    paths = dict.fromkeys([*(each for each in ALL if each not in {"/job", "/members"}), *SCREENS, *jobs, *others])
+    paths = dict.fromkeys([*(each for each in ALL if ALL[each].listed), *SCREENS, *jobs, *others])
     try:
         script, missing = axe.script(Path(__file__).parents[3]).read_text(), None
     except Missing as error:
@@ -351,7 +352,7 @@ def test_people_log_in_at_a_proxy_and_act_under_their_names(fleet, browser):
         browser.confirm()
         browser.sees("Paused by ann@")
         browser.open(f"{site}/rota/runs?list=upcoming")
-        browser.press("Cancel all that match")
+        browser.press("Cancel everything that matches")
         browser.sees("only schedules match")
         browser.press("Show")
         browser.until("the list", lambda: browser.driver.current_url.startswith(f"{site}/rota/runs?list=upcoming"))

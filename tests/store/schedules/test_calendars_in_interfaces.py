@@ -183,7 +183,7 @@ def test_the_console_shows_each_kind_and_its_form_keeps_it(rota, client, place):
     forms = pages(place.url, *(f"/do?do=update&id={name}" for name in SCHEDULES))
     for name, page in zip(SCHEDULES, forms, strict=True):
         typed = dict(re.findall(r'name="was:(cron|every|rrule|calendar|roll|business-day)" value="([^"]*)"', page))
-        assert len(typed) in {1, 4}
+        assert len(typed) in {1, 3}
         form = {field: value for field, value in typed.items() if value} | {"id": name}
         assert "nothing to change" in rota(*actions.command(actions.ACTIONS["update"], form))
     assert_all_stored(client)
