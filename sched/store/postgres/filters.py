@@ -56,10 +56,19 @@ def mentions(errors: str = ERRORS) -> str:
 _NAME_OF_RUN = """coalesce(
   (select n.name from rota.job n where n.id = job_id),
   (select n.name from (select e.job_id as id, e.name from rota.ended_schedule e) n where n.id = job_id))"""
-_FOUND = """(handler ~ %(part)s or tenant ~ %(part)s or args::text ~ %(part_of_json)s and exists (
+_IN_VALUES = """exists (
   select from jsonb_path_query(args, 'strict $.**') v(value) where jsonb_typeof(v.value) in ('string', 'number')
-    and v.value #>> array[]::text[] ~ %(in_value)s and v.value #>> array[]::text[] !~ %(sealed)s) or {name} ~ %(part)s)"""
-"""The condition of the filter `search`. The test of the whole text is quick, and spares most rows the walk through their values."""
+    and v.value #>> array[]::text[] ~ %(in_value)s and v.value #>> array[]::text[] !~ %(sealed)s)"""
+
+
+def _has_text(text: str, name: str) -> str:
+    """The condition of the filter `search`, with `name` as SQL for the job's name.
+
+    A test of the whole JSON text spares most rows the walk through their values. For ASCII, `strpos` is quicker than a pattern.
+    """
+    test = 'strpos(lower({} collate "C"), %({})s) > 0' if text.isascii() else "{} ~ %({})s"
+    handler, tenant, name = (test.format(each, "part") for each in ("handler", "tenant", name))
+    return f"({handler} or {tenant} or {test.format('args::text', 'part_of_json')} and {_IN_VALUES} or {name})"
 
 
 def conditions(
@@ -76,7 +85,7 @@ def conditions(
         "order_key": "order_key = %(order_key)s",
         "job": f"{key} = %(job)s",
         "args": " and ".join(f"args ->> %(name_{n})s = %(value_{n})s" for n in range(len(which.args or ()))),
-        "search": _FOUND.format(name="name" if key == "id" else _NAME_OF_RUN),
+        "search": _has_text(which.search or "", "name" if key == "id" else _NAME_OF_RUN),
         "cause": HAS_CAUSE,
         "error": mentions(errors),
         "backfilled": "(backfill is not null) = %(backfilled)s",
@@ -93,12 +102,9 @@ def parameters(which: Selection) -> dict[str, Any]:
     values = {each.name: getattr(which, each.name) for each in fields(Selection) if each.name != "args"}
     values["escaped"] = which.error and escaped(which.error)
     if text := which.search:
-        values |= {
-            "part": part(text),
-            "part_of_json": part(escaped(text)),
-            "in_value": in_value(text),
-            "sealed": SEALED,
-        }
+        needle = str.lower if text.isascii() else part
+        values |= {"part": needle(text), "part_of_json": needle(escaped(text))}
+        values |= {"in_value": in_value(text), "sealed": SEALED}
     for n, (name, value) in enumerate((which.args or {}).items()):
         values |= {f"name_{n}": name, f"value_{n}": value}
     return values

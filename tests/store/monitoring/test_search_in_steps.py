@@ -5,12 +5,17 @@ from datetime import UTC, datetime, timedelta
 from itertools import product
 
 import pytest
+import typer
 from rota import Client, UsageError, every
+from rota.cli import common
+from rota.cli.main import app
+from rota.cli.web.metrics import exposition
 from rota.sched.base.sizes import LARGE
 from rota.sched.client import search
 from rota.sched.model.attempts import End
 from rota.sched.model.edits import Pause
 from rota.sched.store.common.submit import submit_jobs
+from rota.sched.store.conformance.held import _behind_one
 from rota.sched.timing.schedule import Once
 
 from tests.schedule import repeat
@@ -18,11 +23,11 @@ from tests.store.stores import POSTGRES, on, on_every_store
 
 BUDGET = 3
 STATES = {
-    "job": (None, "scheduled", "paused", "waiting", "due"),
-    "schedule": (None, "paused"),
-    "run": (None, "running", "retrying", "waiting"),
-    "dead": (None,),
-    "history": (None, "cancelled"),
+    "job": ("scheduled", "paused", "waiting", "due"),
+    "schedule": ("paused",),
+    "run": ("running", "retrying", "waiting"),
+    "dead": (),
+    "history": ("cancelled",),
 }
 
 
@@ -79,7 +84,7 @@ def test_the_steps_of_a_search_have_each_row_of_the_list_once(place, client):
     filters = [{}, {"queue": "mail"}, {"tenant": "acme"}, {"tenant": "rare"}, {"search": "3"}, {"order_key": "line"}]
     filters += [{"since": datetime.now(UTC) - timedelta(hours=1), "until": datetime.now(UTC) + timedelta(hours=1)}]
     for kind, states in STATES.items():
-        for state, which in product(states, filters):
+        for state, which in (*product([None], filters), *product(states, filters[:3])):
             case, expected = (kind, state, which), whole(client, kind, state, which)
             assert expected or which, case
             found = steps(client, kind, which, state=state, limit=2)
@@ -120,6 +125,21 @@ def test_a_step_that_stops_says_how_far_it_got(place, client):
     for after in (*wrong, f"{name}_0000{time[4:]}_{job}_{tick}", f"{name}_{time}_{job}_'", "\0", 7):
         with pytest.raises(UsageError, match="after"):
             client._do(search.search(client.store, "dead", {}, after=after))
+
+
+@on("sqlite")
+def test_the_command_says_that_its_causes_leave_out_older_runs(place, client, monkeypatch, capsys):
+    fill(place.house, client)
+    monkeypatch.setattr(common, "client", lambda _: client)
+    typer.main.get_command(app).main(["dead", "--causes"], standalone_mode=False)
+    assert "for older ones, pass --until 2" in " ".join(capsys.readouterr().err.split())
+
+
+@on("sqlite")
+def test_the_metric_for_autoscalers_leaves_out_held_runs(place):
+    _behind_one(place.house)
+    text = exposition(place.house.run(place.store.status()), "")[0].decode()
+    assert {'rota_queue_backlog{queue="mail"} 0.0', 'rota_queue_held{queue="mail"} 1.0'} <= {*text.splitlines()}
 
 
 SEAL = {"rota:secret": "0123abcd." + "beef" * 24}

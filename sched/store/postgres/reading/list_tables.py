@@ -50,9 +50,9 @@ _JOBS = _List(
 LINE = "(select job.*, position from (select job_id, position from rota.order_place where order_key = %(order_key)s) p join {} on id = job_id) job"
 """The jobs of one order key, with their positions in its line."""
 HAS_NO_JOB = "(select true from rota.job j where j.id = run.job_id) is null"
-JOB_COLUMNS = f"id, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, paused, waits_for, version, name, schedule, runs_left, changes, needs"
 WITH_PAUSED_RUNS = f"""(
-  select {JOB_COLUMNS} from {{jobs}}
+  select id, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, paused,
+    waits_for, version, name, schedule, runs_left, changes, needs from {{jobs}}
   union all (select distinct on (job_id) job_id, {JOB_TO_RUN}, scheduled_for,
     case run.waits_for when 'turn' then null when 'signal' then scheduled_for else coalesce(retry_at, due_at) end,
     scheduled_for, true,

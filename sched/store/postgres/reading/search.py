@@ -19,9 +19,10 @@ from rota.sched.store.postgres.reading.walks import Route, Walk, route
 from rota.sched.store.transaction import Query, Steps, first_value
 from rota.sched.store.views import RECENT, Filter, Page, Row, RowKind, causes
 
-_PLANS = """select set_config('enable_seqscan', 'off', true), set_config('plan_cache_mode', 'force_custom_plan', true),
-  set_config('max_parallel_workers_per_gather', '0', true), set_config('enable_bitmapscan', %s, true), clock_timestamp()"""
-"""With a limit, a scan of the whole table looks cheap to the planner. A bitmap is built whole before a limit applies, but BRIN needs one."""
+_PLANS = """select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', %(bitmap)s, true),
+  set_config('enable_indexscan', %(index)s, true), set_config('plan_cache_mode', 'force_custom_plan', true),
+  set_config('max_parallel_workers_per_gather', '0', true), clock_timestamp()"""
+"""With a limit, a scan of a whole table or index looks cheap to the planner. And no limit shortens the building of a bitmap."""
 _TYPES = {"t": "timestamptz", "i": "uuid", "n": "bigint"}
 _FINEST, _PROBES = 0.001, 40
 """The bisection stops at this many seconds, or after this many statements."""
@@ -113,11 +114,12 @@ class _Stretch:
 def step(kind: RowKind, which: Filter) -> Steps[Page]:
     """Lists or counts the matches among the next rows. For the kind `cause`, it groups dead runs."""
     of_rows: RowKind = "dead" if kind == "cause" else kind
-    ((*_, now),) = yield Query(_PLANS, ["on" if kind == "history" else "off"])
+    now = yield from _prepare("index")
     values = values_of(which)
     walks, key = yield from _chosen((yield from route(of_rows, which, values)), which, values)
     found, counted, stop = list[tuple[str, Row]](), 0, Page([])
     for walk in walks:
+        yield from _prepare(walk.scans)
         stretch, tests = _Stretch(walk, values), tests_of(LISTS[of_rows], replace(which, **dict.fromkeys(walk.covers)))
         stretch.within += [stretch.compared("after", key, beyond=True)] if key else []
         if which.count and tests == "true":  # any rows will do
@@ -144,6 +146,12 @@ def step(kind: RowKind, which: Filter) -> Steps[Page]:
     return stop._replace(matches=counted) if which.count else result(found, which.limit, stop)
 
 
+def _prepare(scans: str) -> Steps[datetime]:
+    """Sets the planner's options for the rest of the transaction, and returns the time."""
+    now: datetime = (yield Query(_PLANS, {"bitmap": str(scans != "index"), "index": str(scans != "bitmap")}))[0][-1]
+    return now
+
+
 def _chosen(ways: Route, which: Filter, values: dict[str, Any]) -> Steps[tuple[list[Walk], list[str]]]:
     """The walks that are left, and the sort key behind which the first of them goes on."""
     if which.after is not None:
@@ -151,6 +159,7 @@ def _chosen(ways: Route, which: Filter, values: dict[str, Any]) -> Steps[tuple[l
         left = next(([walk] for walk in ways.if_few if walk.name == name), None)
         return left or ways.walks[[walk.name for walk in ways.walks].index(name) :], key
     for walk in ways.if_few:
+        yield from _prepare(walk.scans)
         if not (yield Query(f"select 1 from {walk.table} offset {RECENT} limit 1", values)):
             return [walk], []
     return ways.walks, []

@@ -3,13 +3,13 @@
 If an index leaves only few rows, a search sorts them all in the order that suits people. Otherwise it follows an index.
 """
 
-from typing import Any, NamedTuple
+from collections.abc import Sequence
+from typing import Any, Literal, NamedTuple
 
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.store.common.search import NEVER
 from rota.sched.store.postgres.fragments import array, quoted
 from rota.sched.store.postgres.reading.list_tables import (
-    JOB_COLUMNS,
     JOB_STATES,
     LINE,
     LISTS,
@@ -28,6 +28,7 @@ class Walk(NamedTuple):
     keys, forms: SQL for the parts of the sort key, and their forms as `read_cursor` takes them.
     covers: the filters that `table` has applied.
     by_window: an index finds the rows of a period by the first key, but does not return them in order.
+    scans: the kind of scans that the planner may use.
     """
 
     name: str
@@ -37,6 +38,7 @@ class Walk(NamedTuple):
     descending: bool = True
     covers: tuple[str, ...] = ()
     by_window: bool = False
+    scans: Literal["index", "bitmap", "any"] = "index"
 
 
 class Route(NamedTuple):
@@ -75,6 +77,7 @@ _RUNS_IN_STATE = {
 }
 """Conditions with an index, of which each run in a state meets one."""
 
+_IN_QUEUES = "queue = any(%(queues)s::text[])"
 _TIMED = "not paused and waits_for is null"
 _ONCE = "schedule is null and not paused and next_run_at is not null"
 
@@ -107,18 +110,7 @@ def route(kind: RowKind, which: Filter, values: dict[str, Any]) -> Steps[Route]:
         return Route([people._replace(table=_where(table, f"{LISTS[kind].key} = %(job)s"), covers=("job",))], [])
     if kind == "job" and which.order_key is not None:
         return Route([Walk("line", LINE.format(table), ("position", "id"), "ni", False, ("order_key",))], [])
-    if base == "job":
-        walks = yield from _of_jobs(kind, which, values)
-        whole = people._replace(
-            table=_union(*(f"select * from {walk.table}" for walk in walks)), covers=walks[0].covers
-        )
-    elif kind == "run":
-        states = _RUNS_IN_STATE.get(which.state or "", ("true",))
-        whole = people._replace(table=_union(*(f"select * from rota.run where {each}" for each in states)))
-        walks = [Walk("id", whole.table, ("job_id", "scheduled_for"), "it")]
-    else:
-        whole = yield from _of_ended(kind, which, values)
-        walks = [whole._replace(name="time", by_window=True)]
+    whole, *walks = yield from {"job": _of_jobs, "run": _of_runs}.get(base, _of_ended)(kind, which, values)
     if which.tenant is None:
         return Route(walks, [whole])
     own = {"table": _where(table, "tenant = %(tenant)s"), "covers": ("tenant",)}
@@ -129,45 +121,78 @@ def _where(table: str, condition: str) -> str:
     return f"(select * from {table} where {condition}) x"
 
 
-def _union(*selects: str) -> str:
-    return f"({' union all '.join(selects)}) x"
+def _either(table: str, conditions: Sequence[str]) -> str:
+    """SQL for the rows that meet one of some conditions, which exclude each other. Each can use its own index.
+
+    If a part of a union has a `where`, Postgres reads all its columns. So the conditions stand outside.
+    """
+    parts = " union all ".join(f"select *, {n} as branch from {table}" for n in range(len(conditions)))
+    return _where(f"({parts}) x", " or ".join(f"branch = {n} and {each}" for n, each in enumerate(conditions)))
 
 
-def _of_ended(kind: RowKind, which: Filter, values: dict[str, Any]) -> Steps[Walk]:
-    at = LISTS[kind].at
-    period = [f"{at} >= %(since)s"] * bool(which.since) + [f"{at} <= %(until)s"] * bool(which.until) or ["true"]
+# Each of these functions returns the walk for a short list, and then those for a long one.
+
+
+def _of_runs(kind: RowKind, which: Filter, _: dict[str, Any]) -> Steps[list[Walk]]:
+    """No index has all live runs by time, so a long list has the latest job first."""
+    yield from ()
+    whole, by_id = (
+        _FOR_PEOPLE[kind]._replace(table="rota.run"),
+        Walk("id", "rota.run", ("job_id", "scheduled_for"), "it"),
+    )
+    if which.state is None:
+        return [whole, by_id]
+    indexed = [f"{each} and state = %(state)s" for each in _RUNS_IN_STATE.get(which.state, ["true"])]
+    tables = {whole: _either("rota.run", indexed), by_id: _where("rota.run", "state = %(state)s")}
+    return [walk._replace(table=table, covers=("state",)) for walk, table in tables.items()]
+
+
+def _of_ended(kind: RowKind, which: Filter, values: dict[str, Any]) -> Steps[list[Walk]]:
+    of = LISTS[kind]
+    tests = {"since": f"{of.at} >= %(since)s", "until": f"{of.at} <= %(until)s"}
+    tests = {name: test for name, test in tests.items() if getattr(which, name)}
     if kind == "history":
-        return _FOR_PEOPLE[kind]._replace(table=_where("rota.history", " and ".join(period)), covers=("since", "until"))
-    values["queues"] = quoted([which.queue] if which.queue else (name for (name,) in (yield Query(_DEAD_QUEUES))))
-    table = _where("rota.dead", " and ".join(["queue = any(%(queues)s::text[])", *period]))
-    return _FOR_PEOPLE[kind]._replace(table=table, covers=("since", "until", "queue"))
+        tests.setdefault("since", "ended_at > '-infinity'")  # an index needs a condition
+    else:
+        values["queues"] = quoted([which.queue] if which.queue else [name for (name,) in (yield Query(_DEAD_QUEUES))])
+        tests["queue"] = _IN_QUEUES
+    whole = _FOR_PEOPLE[kind]._replace(table=_where(of.table, " and ".join(tests.values())), covers=(*tests,))
+    whole = whole._replace(scans="bitmap" if kind == "history" else "index")
+    return [whole, whole._replace(name="time", by_window=True)]
 
 
 def _of_jobs(kind: RowKind, which: Filter, values: dict[str, Any]) -> Steps[list[Walk]]:
-    """The jobs that wait only for their time, by due time. Then the paused and waiting ones, which have no index by time."""
-    schedule = "schedule is not null" if kind == "schedule" else "true"
-    own = f"{schedule} and queue = %(queue)s" if which.queue else schedule
+    """A long list has the jobs that wait only for their time first. The paused and waiting ones have no index by time."""
+    values |= {"queues": quoted((yield from _queues_of_jobs(kind, which))), "parts": array(range(PARTITIONS))}
     state = JOB_STATES.get(which.state or "", "true")
+    due = f"{_IN_QUEUES} and {_TIMED} and {state if which.state == 'due' else 'true'}"
+    timed = [f"{due} and schedule is not null"]
+    timed += [f"{due} and {_ONCE} and part = any(%(parts)s::smallint[])"] * (kind == "job")
+    own = "schedule is not null" if kind == "schedule" else "true"
+    own += " and queue = %(queue)s" if which.queue else ""
+    others = [f"waits_for is not null and not paused and {own} and {state}"]
+    others += [f"paused and {own}"] * (which.state in {None, "paused"})
+
+    def with_runs(jobs: str) -> str:
+        return _where(WITH_PAUSED_RUNS.format(jobs=jobs), own) if (kind, which.state) == ("job", "paused") else jobs
+
+    whole = _FOR_PEOPLE["job"]._replace(covers=("queue", "state"))
+    by_time = whole._replace(name="due", table=_either("rota.job", timed), keys=("next_run_at", "id"), by_window=True)
+    rest = with_runs(_where("rota.job", " or ".join(others)))
+    by_id = Walk("id", rest, ("id",), "i", covers=whole.covers, scans="any")
+    if only := {"due": by_time, "waiting": by_id}.get(which.state or ""):
+        return [whole._replace(table=only.table), only]
+    return [whole._replace(table=with_runs(_either("rota.job", [*timed, *others]))), by_time, by_id]
+
+
+def _queues_of_jobs(kind: RowKind, which: Filter) -> Steps[set[str]]:
+    """The queues whose jobs match the filter if they wait only for their time."""
     if which.queue:
         queues = {which.queue}
     else:
         lanes = (yield Query(_LANES)) if kind == "job" else []
         queues = {row[-1] for row in (*lanes, *(yield Query(_SCHEDULES_QUEUES)))}
-    if which.state in {"paused", "scheduled"}:
-        paused = {name for (name,) in (yield Query("select name from rota.queue where paused"))}
-        queues = queues & paused if which.state == "paused" else queues - paused
-    values |= {"queues": quoted(queues), "parts": array(range(PARTITIONS))}
-    timed = f"select * from rota.job where queue = any(%(queues)s::text[]) and {_TIMED}"
-    timed += f" and {state}" if which.state == "due" else ""
-    once = [f"{timed} and {_ONCE} and part = any(%(parts)s::smallint[])"] * (kind == "job")
-    covers = ("queue", "state")
-    by_time = Walk(
-        "due", _union(f"{timed} and schedule is not null", *once), ("next_run_at", "id"), "ti", False, covers, True
-    )
-    waiting = f"select * from rota.job where waits_for is not null and not paused and {own} and {state}"
-    others = [waiting, *[f"select * from rota.job where paused and {own}"] * (which.state in {None, "paused"})]
-    by_id = Walk("id", _union(*others), ("id",), "i", covers=covers)
-    if kind == "job" and which.state == "paused":  # their rows have fewer columns
-        by_time = by_time._replace(table=f"(select {JOB_COLUMNS} from {by_time.table}) x")
-        by_id = by_id._replace(table=_where(WITH_PAUSED_RUNS.format(jobs=by_id.table), own))
-    return {"due": [by_time], "waiting": [by_id]}.get(which.state or "", [by_time, by_id])
+    if which.state not in {"paused", "scheduled"}:
+        return queues
+    paused = {name for (name,) in (yield Query("select name from rota.queue where paused"))}
+    return queues & paused if which.state == "paused" else queues - paused
