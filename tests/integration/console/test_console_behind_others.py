@@ -6,7 +6,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from rota import Client, every
+from rota import Client, after, every
 from rota.web import Console as Mountable
 from rota.web import User
 from servers.nginx import Nginx
@@ -119,3 +119,41 @@ def test_the_page_of_a_job_says_what_is_true(site):
     browser.sees("803 of 803 ticks backfilled")
     browser.sees("The history shows no missed tick")
     assert browser.complaints() == []
+
+
+def test_people_search_turn_pages_submit_and_cancel_under_their_names(site):
+    client, browser = site.client, site.browser
+    client.submit_many([(shop_app.ship.call(f"ORD-{1000 + n}"), after(3600 + 60 * n)) for n in range(55)])
+    client.submit(shop_app.ship.call("other"), after("9h"))
+
+    site.open("/")
+    browser.driver.find_element("id", "search").send_keys("ord\n")
+    browser.sees("55 matches")
+    browser.press("Show all")
+    browser.sees("50 on this page")
+    browser.press("Next page")
+    browser.sees("ORD-1054")
+    assert "ORD-1000" not in browser.text
+    site.ask("Cancel everything that matches")
+    browser.sees("Cancel 55 jobs")
+    site.confirm()
+    assert [job["args"] for job in client.jobs()] == [{"order": "other"}]
+    assert {run["reason"].partition("@")[0] for run in client.runs(history=True)} == {"cancelled by ann"}
+
+    site.open("/new")
+    site.ask("ship")
+    browser.fill("arg:order", "ORD-7")
+    browser.press("Submit")
+    (run,) = site.fleet.until("the run", lambda: list(client.runs(history=True, state="succeeded")))
+    assert (run["args"], run["submitter"].partition("@")[0]) == ({"order": "ORD-7"}, "ann")
+    browser.sees("rota submit")
+    assert browser.driver.current_url.startswith(f"{site.url}/job?")
+    assert browser.complaints() == []
+
+    site.become("bob")
+    shown = site.open("/runs?list=upcoming")
+    assert "You are bob, and may only read. You have logged in outside this console, so log out there." in shown
+    assert ("Cancel" in shown, "Log out" in shown) == (False, False)
+    site.become("")
+    assert "log in" in site.open("/runs?list=upcoming").lower()
+    assert "other" not in browser.text
