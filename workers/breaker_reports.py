@@ -64,7 +64,7 @@ class BreakerReports:
             for (name, key), (fault, end) in self._errors.items()
         ]
         changes += [
-            PauseLimit(name, fault.seconds, self._by, _why(end), extend=True, key=key)
+            PauseLimit(name, fault.seconds, self._by, _why(end), extend=True, key=key, recorded=False)
             for (name, key), (fault, end) in self._pauses.items()
         ]
         self._errors, self._pauses = {}, {}

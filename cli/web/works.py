@@ -46,7 +46,7 @@ class Work:
     def shown(self) -> str:
         """The command as people would type it."""
         if len(self.words) > SHOWN:
-            return f"{shlex.join(['rota', *self.words[:5]])} … and {len(self.words) - 5:,} more"
+            return f"{shlex.join(['rota', *map(mask_text, self.words[:5])])} … and {len(self.words) - 5:,} more"
         return shlex.join(["rota", *map(mask_text, self.words)])
 
     @property

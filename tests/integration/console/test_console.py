@@ -157,6 +157,9 @@ def test_people_can_do_what_the_command_line_can(fleet, old_runs, console, brows
         browser.until("the question", lambda: "/do?" in browser.driver.current_url)
         for name, value in fields.items():
             browser.fill(name, value)
+        if action == "Edit":
+            browser.press("Preview")
+            browser.sees("Not saved yet")
         browser.confirm()
         browser.until("the answer", lambda: "done=" in browser.driver.current_url)
 

@@ -14,6 +14,7 @@ from rota.sched.model.limits.circuit import KEY_ROW, circuit_of, key_row
 from rota.sched.model.limits.gates import ALL_QUEUES, SWEPT
 from rota.sched.model.limits.groups import gates_in
 from rota.sched.store.common.limits import change_limits
+from rota.sched.store.common.limits.pause_changes import record
 from rota.sched.store.common.limits.renew_gates import store_limits
 from rota.sched.store.transaction import Steps, transaction
 lazy from rota.sched.store.protocol import Store
@@ -124,4 +125,7 @@ def pause_limit(store: Store, change: PauseLimit) -> Steps[PauseResult]:
     if change.seconds == 0:
         yield from store.write_limits({row.name: StoredLimit(row.name) for row in (yield from _key_rows(store, name))})
     ended = change.seconds == 0 and circuit_of(limit, None, dict(limit.state), now).paused
+    matters = ended or new != old or change.reason if change.seconds == 0 else not (endless and old.paused)
+    if matters and change.recorded:
+        yield from record(store, change, now)
     return PauseResult(queue, new.paused, new != old or ended, new.by, new.at, new.reason)
