@@ -57,6 +57,7 @@ async def job(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
         "states": await _states(client, [*filter(None, [view.clean_up]), *map(run_id, view.parents)]),
         "stream": await _stream(client, runs[0]) if runs else None,
         **_signalling(view),
+        "undecided": _undecided(view),
         "batch": await batch(client, view),
         "children": await children(client, listed),
         "gaps": None if "@" in target else await gaps(client, view.job, status),
@@ -103,6 +104,13 @@ def _signalling(view: JobView) -> dict[str, str]:
     steps = steps_of(view, runs[0]) if len(runs) == 1 else []
     awaited = awaited_signals(view)
     return {"receiver": run_id(runs[0]) if steps else "", "awaited": next(iter(awaited), "")}
+
+
+def _undecided(view: JobView) -> list[tuple[Row, Row]]:
+    """The tool calls of the live runs that wait for an approval, each with its wait."""
+    ticks = {run["scheduled_for"] for run in view.runs}
+    waits = (step for step in view.steps if not step["ended_at"] and step["scheduled_for"] in ticks)
+    return [(wait, call) for wait in waits for call in wait.get("calls", ()) if call["id"] and not call["verdict"]]
 
 
 class Moment(NamedTuple):

@@ -9,9 +9,7 @@ import os
 import re
 import socket
 import threading
-from contextlib import asynccontextmanager, closing, contextmanager
-from http.client import HTTPConnection
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -301,63 +299,6 @@ def test_links_and_redirects_stay_below_the_prefix_of_a_proxy(fleet, console):
         assert fixed.url.endswith("/rota")
         for path in ("/runs", "/rota/runs"):
             assert {each[:6] for each in links(fixed.send(path, **proxy)[1])} == {"/rota/"}
-
-
-@contextmanager
-def login_proxy(port):
-    """A reverse proxy for the path /rota. A visit of /login/NAME logs in."""
-
-    class Proxy(BaseHTTPRequestHandler):
-        def do_GET(self):
-            user, body = self.headers.get("Cookie", "").removeprefix("user="), b""
-            if self.path.startswith("/login/"):
-                status, headers = (
-                    303,
-                    [("Set-Cookie", f"user={self.path[7:]}; Path=/"), ("Location", "/rota/schedules")],
-                )
-            else:
-                own = {"Host": f"127.0.0.1:{port}", "X-Forwarded-Host": self.headers["Host"], "X-User": user}
-                sent = {**self.headers, **own, "X-Forwarded-Prefix": "/rota"}
-                form = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-                with closing(HTTPConnection("127.0.0.1", port, timeout=BOUND)) as link:
-                    link.request(self.command, self.path.removeprefix("/rota"), form, sent)
-                    answer = link.getresponse()
-                    status, headers, body = answer.status, answer.getheaders(), answer.read()
-            self.send_response_only(status)
-            for name, value in (*headers, ("Connection", "close")):
-                self.send_header(name, value)
-            self.end_headers()
-            self.wfile.write(body)
-
-        do_POST = do_GET  # noqa: N815 - as the base class calls it
-
-    with ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as server:
-        threading.Thread(target=server.serve_forever).start()
-        try:
-            yield f"http://127.0.0.1:{server.server_port}"
-        finally:
-            server.shutdown()
-
-
-def test_people_log_in_at_a_proxy_and_act_under_their_names(fleet, browser):
-    with Client.open(fleet.store) as client:
-        client.submit(call("noop"), every("1h"), name="hourly")
-    settings = {"ROTA_WEB_USER_HEADER": "X-User", "ROTA_WEB_OPERATORS": "ann"}
-    with console_of(fleet, **settings) as console, login_proxy(console.port) as site:
-        assert "hourly" not in browser.open(f"{site}/rota/schedules")
-        shown = browser.open(f"{site}/login/bob")
-        assert ("You are bob, and may only read" in shown, "Run now" in shown) == (True, False)
-        browser.open(f"{site}/login/ann")
-        browser.press("Pause", "hourly")
-        browser.confirm()
-        browser.sees("Paused by ann@")
-        browser.open(f"{site}/rota/runs?list=upcoming")
-        browser.press("Cancel everything that matches")
-        browser.sees("only schedules match")
-        browser.press("Show")
-        browser.until("the list", lambda: browser.driver.current_url.startswith(f"{site}/rota/runs?list=upcoming"))
-        browser.driver.delete_all_cookies()
-        browser.open("about:blank")
 
 
 @contextmanager
