@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -128,12 +129,12 @@ def test_people_search_turn_pages_submit_and_cancel_under_their_names(site):
 
     site.open("/")
     browser.driver.find_element("id", "search").send_keys("ord\n")
-    browser.sees("55 matches")
     browser.press("Show all")
     browser.sees("50 on this page")
+    orders = re.findall(r"ORD-\d+", browser.text)
     browser.press("Next page")
-    browser.sees("ORD-1054")
-    assert "ORD-1000" not in browser.text
+    browser.sees("First page")
+    assert sorted(orders + re.findall(r"ORD-\d+", browser.text)) == [f"ORD-{1000 + n}" for n in range(55)]
     site.ask("Cancel everything that matches")
     browser.sees("Cancel 55 jobs")
     site.confirm()
