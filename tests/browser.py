@@ -77,7 +77,7 @@ class Browser:
 
     def fill(self, name: str, value: str) -> None:
         """Types into a field, instead of what is there."""
-        field = self.driver.find_element(By.NAME, name)
+        field = self.until(f"the field {name}", lambda: self.driver.find_element(By.NAME, name))
         field.clear()
         field.send_keys(value)
 

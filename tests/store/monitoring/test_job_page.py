@@ -8,6 +8,8 @@ import pytest
 from rota import CancelledRun, Context, Retry, every
 from rota.cli.web import gaps
 from rota.sched.base.ids import short
+from rota.sched.model.approvals import Asking, ToolCall
+from rota.workers.running.adapters import AdaptedRun
 
 from tests.store.monitoring import test_confirmations
 from tests.store.monitoring.test_screens import send, text
@@ -101,6 +103,20 @@ def test_a_signal_that_nothing_awaits_is_not_just_sent(shop, shown, said):
     mistyped = said("signal", job.id, "aproved", "true")
     assert "Nothing awaits 'aproved' now: the job waits for signal 'approved'" in mistyped
     assert said("signal", job.id, "approved", "true").strip().endswith("with the value true")
+
+
+def test_a_call_that_needs_an_approval_has_its_buttons(shop, shown):
+    async def agent(ctx: Context):
+        calls = [ToolCall(name, name, name, {}, "approvals") for name in ("pay", "ship")]
+        await AdaptedRun(ctx).await_answers("token", 3600, Asking(calls, lambda _: None))
+
+    job = shop.submit(agent)
+    shop.run()
+    shop.client.approve(job, next(each.id for each in shop.client.approvals() if each.tool == "pay"))
+    source = shown("/job", id=job.id)
+    assert re.findall(r"Call of (\w+) : Approve Deny", text(source)) == ["ship"]
+    path, query = link(source, "Deny")
+    assert "Deny the call of ship" in text(shown(path, **query))
 
 
 @pytest.mark.parametrize("state", ["dead", "succeeded"])
