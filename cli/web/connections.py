@@ -24,7 +24,7 @@ from rota.sched.store.transaction import transaction
 from rota.sched.store.views import Filter, JobView, Row, RowKind
 lazy from rota.sched.client.explain.reasons import Reason
 lazy from rota.sched.client.plans import Plan
-lazy from rota.sched.client.search import Count, Found, count, search
+lazy from rota.sched.client.search import Count, Found, causes, count, search
 lazy from rota.sched.model.trends import HandlerFigures
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.status import StatusView
@@ -84,9 +84,10 @@ class Reader(AsyncClient):
         """The number of rows of a list or a lower bound, in a bounded time."""
         return (yield from count(self.store, kind, which, state=state))
 
-    async def causes_step(self, which: Mapping[str, Any], after: str | None) -> Found:
+    @request
+    def causes_step(self, which: Mapping[str, Any], after: str | None) -> Plan[Found]:
         """The causes among a bounded number of dead runs, from the cursor `after` on."""
-        return Found([dict(row) async for row in self.causes(limit=None, **which)], after)
+        return (yield from causes(self.store, which, after=after))
 
     @request
     def latest_values(self, run: Mapping[str, Any], most: int) -> Plan[tuple[list[Any], bool]]:

@@ -14,6 +14,8 @@ lazy from rota.sched.store.views import RowKind
 
 SHOWN = 10
 """The most rows that the screen shows of each list."""
+STEPS = 5
+"""The most steps of the search in each list. They cover 100,000 rows."""
 SURE = 12
 """A text of this length is not the start of an id by chance, as a short order number can be."""
 
@@ -36,7 +38,8 @@ async def find(desk: Desk, query: Query) -> Context:
     else:
         _open(text)
     kinds: dict[str, RowKind] = {name: of.kind for name, of in LISTS.items()} | {"schedules": "schedule"}
-    found = await asyncio.gather(*(read_page(desk, Rows(kind, {"search": text}), SHOWN) for kind in kinds.values()))
+    searches = (read_page(desk, Rows(kind, {"search": text}), SHOWN, most_steps=STEPS) for kind in kinds.values())
+    found = await asyncio.gather(*searches)
     guess, doubt = None, ""
     try:
         guess = None if namesakes else await client.search(text)

@@ -41,7 +41,7 @@ class Paged(NamedTuple):
     costly: bool = False
 
 
-async def read_page(desk: Desk, of: Rows, limit: int, after: str | None = None) -> Paged:
+async def read_page(desk: Desk, of: Rows, limit: int, after: str | None = None, most_steps: int = 1) -> Paged:
     """Reads a page without counting the list. Its `total` is exact only if the page holds the whole list."""
     client, which, first = desk.client, keywords(of.filters), after is None
     rows: list[Any] = []
@@ -50,7 +50,7 @@ async def read_page(desk: Desk, of: Rows, limit: int, after: str | None = None) 
         found = await client.search_page(of.kind, which, state=of.state, limit=limit - len(rows), after=after)
         rows += found.rows
         after, steps, searched = found.after, steps + 1, searched + found.searched
-        if first or not found.stopped or steps == STEPS:
+        if not found.stopped or steps == most_steps:
             break
     total = Count(len(rows), exact=first and after is None)
     return Paged(await described(client, rows), total, after, found.stopped, found.reached, searched, steps > 1)
@@ -58,8 +58,9 @@ async def read_page(desk: Desk, of: Rows, limit: int, after: str | None = None) 
 
 async def page_of(desk: Desk, of: Rows, query: Query) -> Paged:
     """Reads the page that an address asks for with `limit` and `after`, and counts the list."""
-    page = await read_page(desk, of, limit_of(query), query.get("after") or None)
-    if page.total.exact or (page.stopped and not query.get("after")):  # a count would only repeat this search
+    after = query.get("after") or None
+    page = await read_page(desk, of, limit_of(query), after, STEPS if after else 1)
+    if page.total.exact or (page.stopped and not after):  # a count would only repeat this search
         return page
     counted = await count_of(desk, of, query)
     return page._replace(total=counted) if counted.n >= page.total.n else page
