@@ -88,7 +88,7 @@ def test_the_pages_of_each_list_have_each_row_once(place):
         assert "5 dead runs with 5 causes, 2 on this page" in causes[0]
         assert sorted(re.findall(r">no (\w)<", "".join(causes))) == [*"abcde"]
         assert "is not among them" in get("/spike?at=2020-01-01T00:00:00Z")
-        assert "after=" not in link(get(link(get("/runs?limit=2"), "Next page")), "Dead")
+        assert "after=" not in link(get(link(get("/runs?limit=2"), "Next page")), "Dead 5")
 
 
 @on(POSTGRES, "sqlite")
