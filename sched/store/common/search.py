@@ -4,7 +4,7 @@ A cursor names an order, and has the sort key of the last row that a step has co
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from uuid import UUID
@@ -17,7 +17,7 @@ NEVER = "9999-12-31T00:00:00.000000Z"
 """The sort key of a job without a due time."""
 
 _FORMS = {"t": r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z", "i": r"[0-9a-f-]{36}", "n": r"-?\d{1,18}"}
-_CHECKS = {"t": datetime.fromisoformat, "i": UUID, "n": int}
+_CHECKS: dict[str, Callable[[str], object]] = {"t": datetime.fromisoformat, "i": UUID, "n": int}
 
 
 def cursor(order: str, key: Sequence[object]) -> str:

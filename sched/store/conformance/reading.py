@@ -192,9 +192,9 @@ def test_a_day_of_history_can_be_read_page_by_page(house: House) -> None:
     _finish(house, begun)
     *_, today = house.find("day")
     assert today["open"]
-    rows, after, _ = house.run(house.store.find("history", Filter(day=today["day"])))
+    rows, after, *_ = house.run(house.store.find("history", Filter(day=today["day"])))
     while after is not None:
-        more, after, _ = house.run(house.store.find("history", Filter(day=today["day"], after=after)))
+        more, after, *_ = house.run(house.store.find("history", Filter(day=today["day"], after=after)))
         rows += more
     assert rows == house.find("history")
     with pytest.raises(NotFound, match="no history of 2001-01-01"):
@@ -295,9 +295,9 @@ def test_the_pages_of_a_list_have_each_row_once(house: House, kind: RowKind) -> 
     house.run(house.store.settle(ends))
     assert len(house.find(kind)) == 5
     for args in (None, {"n": "1"}):
-        rows, after, _ = house.run(house.store.find(kind, Filter(args=args, limit=None, page=2)))
+        rows, after, *_ = house.run(house.store.find(kind, Filter(args=args, limit=None, page=2)))
         while after is not None:
-            more, after, _ = house.run(house.store.find(kind, Filter(args=args, limit=None, page=2, after=after)))
+            more, after, *_ = house.run(house.store.find(kind, Filter(args=args, limit=None, page=2, after=after)))
             rows += more
         assert sorted(map(json.dumps, rows)) == sorted(map(json.dumps, house.find(kind, args=args)))
 

@@ -120,7 +120,8 @@ def step(kind: RowKind, which: Filter) -> Steps[Page]:
     found, counted, stop = list[tuple[str, Row]](), 0, Page([])
     for walk in walks:
         yield from _prepare(walk.scans)
-        stretch, tests = _Stretch(walk, values), tests_of(LISTS[of_rows], replace(which, **dict.fromkeys(walk.covers)))
+        applied: dict[str, Any] = dict.fromkeys(walk.covers)
+        stretch, tests = _Stretch(walk, values), tests_of(LISTS[of_rows], replace(which, **applied))
         stretch.within += [stretch.compared("after", key, beyond=True)] if key else []
         if which.count and tests == "true":  # any rows will do
             counted += yield from first_value(
