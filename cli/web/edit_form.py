@@ -66,7 +66,7 @@ class EditForm(Form):
         client, job, old = desk.client, self.row["id"], stored_schedule(self.row["schedule"])
         notes = ["it is paused, so these ticks run only after a resume."] if self.row["paused"] else []
         if not (parts := given(edited_timing(typed))):
-            return old and timing_of(old, await client.next_ticks(job, TICKS), notes, is_new=False)
+            return timing_of(old, await client.next_ticks(job, TICKS), notes, is_new=False) if old else None
         now, warnings = await client.run(transaction(reads=True)(client.store.clock)()), list[str]()
         before = Definition(self.row["handler"], self.row["queue"], None, "{}", old, Policy())
         with user_warnings.outlet.set(warnings.append):

@@ -7,13 +7,11 @@ from rota.cli.actions import ACTIONS, Action
 _PARSER = re.compile(r"\AUsage: .*?^Error: ", re.DOTALL | re.MULTILINE)
 """The lines that the parser of the command line prints before its own errors."""
 _OPTION = re.compile(
-    r"""`[^`\n]*`                                    # a command to type
-    | \s\(option\s--(?P<named>[a-z-]+)\)
-    | (?<=for\s)'--(?P<quoted>[a-z-]+)'(?=:)                  # as the parser names it
-    | (?<!\w)(?:'[^'\n]*'|"[^"\n]*")                 # a value
-    | (?<![\w-])--(?P<bare>[a-z][a-z-]*)(?:\s\(`\w+`[^()]*\))?  # perhaps with its name in Python
-    """,
-    re.VERBOSE,
+    r"`[^`\n]*`"  # a command to type
+    r"|\s\(option\s--(?P<named>[a-z-]+)\)"
+    r"|(?<=for\s)'--(?P<quoted>[a-z-]+)'(?=:)"  # as the parser names it
+    r"""|(?<!\w)(?:'[^'\n]*'|"[^"\n]*")"""  # a value
+    r"|(?<![\w-])--(?P<bare>[a-z][a-z-]*)(?:\s\(`\w+`[^()]*\))?"  # perhaps with its name in Python
 )
 _LABELS = {each.name: each.label for action in ACTIONS.values() for each in action.inputs}
 

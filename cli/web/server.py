@@ -17,7 +17,7 @@ from contextlib import asynccontextmanager, closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
-from urllib.parse import parse_qsl, unquote, urlencode, urlsplit
+from urllib.parse import urlencode
 lazy import socket
 
 import jinja2
@@ -31,6 +31,7 @@ from rota.cli.web.bulk import is_bulk
 from rota.cli.web.connections import Desk
 from rota.cli.web.filters import offers
 from rota.cli.web.formats import FILTERS as WORDS
+from rota.cli.web.inputs import local_address, read_form
 from rota.cli.web.metrics import exposition
 from rota.cli.web.refusals import in_form_words
 from rota.cli.web.screens import SCREENS
@@ -49,8 +50,6 @@ from starlette.staticfiles import StaticFiles
 lazy from rota.sched.member.settings import Settings
 
 FILES = Path(__file__).parent
-LONGEST = 1_000_000
-"""The largest form that the console reads, in bytes."""
 DRAIN_SECONDS = 3
 """The time that requests get to end after SIGTERM."""
 _STATUS = {NotFound: 404, UsageError: 400, Unreachable: 503}
@@ -192,7 +191,7 @@ async def _confirm(request: Request, fields: Mapping[str, str], back: str) -> Re
         else:
             context = await forms.opened(desk, fields)
     except (UsageError, Refused) as error:
-        path, _, query = _local(back).partition("?")
+        path, _, query = local_address(back).partition("?")
         if not back or path not in SCREENS:
             raise
         place = {"path": request.scope.get("root_path", "") + path, "query_string": query.encode()}
@@ -204,12 +203,12 @@ async def _counting(request: Request) -> Response:
     selection, reading = request.app.state.works.selections.get(request.query_params.get("selection", ""))
     if reading.done():
         return _redirect(request, f"/do?{request.url.query}")
-    back = _local(request.query_params.get("back", ""))
+    back = local_address(request.query_params.get("back", ""))
     return await _render(request, "counting.html", title="Counting", command="", counted=len(selection), back=back)
 
 
 async def _question(request: Request, context: dict[str, Any], back: str, status: int = 200) -> Response:
-    page = {"title": context["action"].title, "command": "", "token": secrets.token_hex(8), "back": _local(back)}
+    page = {"title": context["action"].title, "command": "", "token": secrets.token_hex(8), "back": local_address(back)}
     return await _render(request, "ask.html", status, **page, **context)
 
 
@@ -221,8 +220,8 @@ def _known(request: Request, token: str) -> Work:
 
 
 async def _do(request: Request) -> Response:
-    form = await _form(request)
-    token, back = form.get("token") or secrets.token_hex(8), _local(form.get("back", ""))
+    form = await read_form(request)
+    token, back = form.get("token") or secrets.token_hex(8), local_address(form.get("back", ""))
     if "ask" in form:  # the ticked rows of a list, which may be too many for an address
         return await _confirm(request, form | {"do": form["ask"]}, back)
     form, unsealed = without_secrets(form)
@@ -262,35 +261,17 @@ def _redirect(request: Request, place: str) -> RedirectResponse:
 
 async def _work(request: Request) -> Response:
     work = _known(request, request.query_params.get("token", ""))
-    back = _local(request.query_params.get("back", ""))
+    back = local_address(request.query_params.get("back", ""))
     if work.done:
         return _follow(request, request.query_params["token"], back, done=True)
     return await _render(request, "work.html", title="Running", command=work.shown, work=work, back=back)
 
 
 async def _stop(request: Request) -> Response:
-    form = await _form(request)
+    form = await read_form(request)
     if work := request.app.state.works.get(form.get("token", "")):
         work.stop()
-    return _follow(request, form.get("token", ""), _local(form.get("back", "")), done=False)
-
-
-async def _form(request: Request) -> dict[str, str]:
-    body = b""
-    async for part in request.stream():
-        body += part
-        if len(body) > LONGEST:
-            raise UsageError(f"the form has more than {LONGEST} bytes")
-    fields = parse_qsl(body.decode(errors="replace"), keep_blank_values=True)
-    return {name: value.replace("\r\n", "\n") for name, value in fields}  # browsers send all line breaks this way
-
-
-def _local(address: str) -> str:
-    """Returns the address if it belongs to this console, and otherwise `/`. This prevents redirects to other sites."""
-    if not address.startswith("/") or address.startswith(("//", "/\\")) or not address.isprintable():
-        return "/"
-    steps = unquote(urlsplit(address).path).replace("\\", "/").split("/")
-    return "/" if ".." in steps else address  # `..` would leave the prefix
+    return _follow(request, form.get("token", ""), local_address(form.get("back", "")), done=False)
 
 
 # The process.

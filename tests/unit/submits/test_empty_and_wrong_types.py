@@ -85,7 +85,7 @@ MEANINGFUL |= {
 for blank in ("''", "' '"):  # a limit key is any text, and the empty one stands for the runs without one
     MEANINGFUL[blank] += " set_limit.key unset_limit.key pause_limit.key resume_limit.key"
 for empty in ("[]", "{}"):
-    MEANINGFUL[empty] += " except_queues"
+    MEANINGFUL[empty] += " except_queues unset"
 MEANINGFUL["'no'"] += " cron.calendar"  # the hours of a limit need no roll
 POLICIES = [each.name for each in fields(Schedule)]
 CALL, NINE = fail.call(), datetime(2030, 1, 1, 9, tzinfo=UTC)
