@@ -172,7 +172,7 @@ def _matching(desk: Desk, name: str, filters: Query) -> Any:
 
 
 async def _rows_of(desk: Desk, of: RowKind, jobs: Sequence[str]) -> list[Row]:
-    rows: list[Row] = (await desk.client.run(desk.client.store.find(of, Filter(jobs=jobs, limit=None)))).rows
+    rows: list[Row] = (await desk.client.run(desk.client.store.find(of, Filter(jobs=[*jobs], limit=None)))).rows
     return rows
 
 
