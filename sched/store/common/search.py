@@ -13,9 +13,6 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.store.views import Page, Row
 
-NEVER = "9999-12-31T00:00:00.000000Z"
-"""The sort key of a job without a due time."""
-
 _FORMS = {"t": r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z", "i": r"[0-9a-f-]{36}", "n": r"-?\d{1,18}"}
 _CHECKS: dict[str, Callable[[str], object]] = {"t": datetime.fromisoformat, "i": UUID, "n": int}
 

@@ -24,7 +24,7 @@ from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.limits.find_turns import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines
 from rota.sched.store.common.overdue import LISTED
-from rota.sched.store.common.search import NEVER, cursor, read_cursor, result
+from rota.sched.store.common.search import cursor, read_cursor, result
 from rota.sched.store.pauses import StoredPause
 from rota.sched.store.sql import pauses
 from rota.sched.store.sql import tables as t
@@ -204,7 +204,7 @@ def _sort_key(kind: RowKind, which: Filter, c: Any) -> tuple[str, list[Any]]:
         return "ntti", [sa.case((c.state == "sleeping", 0), else_=1), c.claimed_at, c.scheduled_for, c.job_id]
     if which.order_key is not None:
         return "ni", [sa.func.coalesce(_position(c), 0), c.id]
-    return "ti", [sa.func.coalesce(c.next_run_at, NEVER), c.id]
+    return "nti", [_by_due_time(c)[0], sa.func.coalesce(c.next_run_at, c.scheduled_for), c.id]
 
 
 def _step(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
@@ -224,7 +224,8 @@ def _step(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     stop = Page([])
     if len(rows) > most:
         last = rows[most - 1][-len(keys) :]
-        stop = Page([], cursor("all", last), last[0] if forms[0] == "t" and last[0] != NEVER else None, most)
+        reached = last[0] if forms[0] == "t" else last[1] if (forms, last[0]) == ("nti", 0) else None
+        stop = Page([], cursor("all", last), reached, most)
     now = (yield from store.now()) if kind == "run" else ""
     rows = yield from passing(rows[:most], which, job=jobs, now=now)
     if which.count:

@@ -12,7 +12,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from rota.sched.base.durations import rfc3339
-from rota.sched.store.common.search import NEVER, cursor, read_cursor, result
+from rota.sched.store.common.search import cursor, read_cursor, result
 from rota.sched.store.postgres.fragments import tick
 from rota.sched.store.postgres.reading.list_tables import LISTS, columns_of, read, tests_of, values_of
 from rota.sched.store.postgres.reading.walks import Route, Walk, route
@@ -107,7 +107,7 @@ class _Stretch:
         if len(last) < 2:
             return Page([])
         self.within.append(self.compared("last", key := last[0], beyond=False))
-        reached = key[0] if self.walk.forms[0] == "t" and key[0] != NEVER else None
+        reached = key[0] if self.walk.forms[0] == "t" else None
         return Page([], cursor(self.walk.name, key), since=reached, searched=rows)
 
 

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from typing import Any, Literal, NamedTuple
 
 from rota.sched.base.ids import PARTITIONS
-from rota.sched.store.common.search import NEVER
 from rota.sched.store.postgres.fragments import array, quoted
 from rota.sched.store.postgres.reading.list_tables import (
     JOB_STATES,
@@ -52,7 +51,9 @@ class Route(NamedTuple):
 
 
 _FOR_PEOPLE = {
-    "job": Walk("all", "", (f"coalesce(next_run_at, '{NEVER}')", "id"), "ti", descending=False),
+    "job": Walk(
+        "all", "", ("(next_run_at is null)::int", "coalesce(next_run_at, scheduled_for)", "id"), "nti", descending=False
+    ),
     "run": Walk(
         "all",
         "",
@@ -177,7 +178,9 @@ def _of_jobs(kind: RowKind, which: Filter, values: dict[str, Any]) -> Steps[list
         return _where(WITH_PAUSED_RUNS.format(jobs=jobs), own) if (kind, which.state) == ("job", "paused") else jobs
 
     whole = _FOR_PEOPLE["job"]._replace(covers=("queue", "state"))
-    by_time = whole._replace(name="due", table=_either("rota.job", timed), keys=("next_run_at", "id"), by_window=True)
+    by_time = whole._replace(
+        name="due", table=_either("rota.job", timed), keys=("next_run_at", "id"), forms="ti", by_window=True
+    )
     rest = with_runs(_where("rota.job", " or ".join(others)))
     by_id = Walk("id", rest, ("id",), "i", covers=whole.covers, scans="any")
     if only := {"due": by_time, "waiting": by_id}.get(which.state or ""):
