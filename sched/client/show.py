@@ -68,8 +68,9 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
     if store.tenant is not None:
         view = yield without_others(store, view)
     ids = [clean_up_id(run) for run in view.history if run["outcome"] in OUTCOMES]
-    clean_up: str | None = (yield _first_known(store, ids)) if ids else None
-    return replace(view, clean_up=clean_up)
+    if ids:
+        view = replace(view, clean_up=(yield _first_known(store, ids)))
+    return view
 
 
 def computable(store: Store, job: Row | None) -> Plan[Row | None]:
