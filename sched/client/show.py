@@ -27,7 +27,7 @@ from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, JobView, Row
 from rota.sched.timing.edit import RULES
 from rota.sched.timing.ticks import next_tick
-lazy from rota.sched.client.plans import Plan
+lazy from rota.sched.client.plans import Plan, single
 lazy from rota.sched.store.common.tenant_store import without_others
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.timing.schedule import Schedule
@@ -62,7 +62,7 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
     if not steps:
         return view
     ticks = [run["scheduled_for"] for run in (*view.runs, *view.dead, *view.history)]
-    view = yield with_steps(store, replace(view, runs=[*map(_with_progress, view.runs)]))
+    view = yield from single(with_steps(store, replace(view, runs=[*map(_with_progress, view.runs)])))
     if runs := [(view.id, tick) for tick in (*ticks, *([view.job["scheduled_for"]] if view.job else ()))]:
         view = replace(view, late=(yield late_among(store, runs)))
     if store.tenant is not None:
