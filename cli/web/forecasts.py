@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 lazy from collections.abc import Callable
 
 from rota.cli.render.load import calendars_of, forecast, planned_of
-lazy from rota.cli.web.connections import Reader
+lazy from rota.sched.client.client import AsyncClient
 lazy from rota.sched.store.views import Row
 lazy from rota.sched.timing.load import Planned
 
@@ -53,7 +53,7 @@ class _Slot:
 class Forecasts:
     """The forecasts that users have asked for. `client` returns a connection to the store."""
 
-    def __init__(self, client: Callable[[], Reader]) -> None:
+    def __init__(self, client: Callable[[], AsyncClient]) -> None:
         self._client = client
         self._slots: dict[str, _Slot] = {}
 

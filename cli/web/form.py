@@ -1,4 +1,4 @@
-"""Defines a form whose fields come from the store. `forms.py` lists these forms, and handles their requests."""
+"""Defines a form whose fields come from the store. `form_requests.py` lists these forms, and handles their requests."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -23,7 +23,7 @@ lazy import socket
 import jinja2
 import uvicorn
 from rota.cli.actions import ACTIONS
-from rota.cli.web import forms
+from rota.cli.web import form_requests
 from rota.cli.web.access import Access, Guard, Prefix, own_path
 from rota.cli.web.actions import action_of, ask_for
 from rota.cli.web.argument_fields import without_secrets
@@ -170,7 +170,7 @@ async def _ask(request: Request) -> Response:
     query = request.query_params
     if "again" in query:
         work = _known(request, query["again"])
-        context = await forms.corrected(request.app.state.desk, work.form, work.text)
+        context = await form_requests.corrected(request.app.state.desk, work.form, work.text)
         return await _question(request, context, work.form.get("back", ""))
     if "list" in query:  # the filters of the screen Runs, as the user has typed them
         back = f"/runs?{urlencode({name: value for name, value in query.items() if value and name != 'do'})}"
@@ -189,7 +189,7 @@ async def _confirm(request: Request, fields: Mapping[str, str], back: str) -> Re
             reading.result()
             context = await ask_for(desk, token, selection)
         else:
-            context = await forms.opened(desk, fields)
+            context = await form_requests.opened(desk, fields)
     except (UsageError, Refused) as error:
         path, _, query = local_address(back).partition("?")
         if not back or path not in SCREENS:
@@ -227,10 +227,10 @@ async def _do(request: Request) -> Response:
     form, unsealed = without_secrets(form)
     desk, works = request.app.state.desk, request.app.state.works
     if unsealed:
-        return await _question(request, await forms.corrected(desk, form, unsealed), back, 400)
+        return await _question(request, await form_requests.corrected(desk, form, unsealed), back, 400)
     work = works.get(token)
     if work is None or work.failed or work.form != form:  # a repeated edit must not conflict with its own effect
-        found = await forms.sent(desk, form)
+        found = await form_requests.sent(desk, form)
         if isinstance(found, dict):
             return await _question(request, found, back, 400 if found["error"] else 200)
         work = await works.start(token, found, request.scope["user"].name, form)
