@@ -246,7 +246,7 @@ def _follow(request: Request, token: str, back: str, *, done: bool) -> RedirectR
     work = _known(request, token) if done else None
     if work is None:
         place = f"/work?{urlencode({'token': token, 'back': back})}"
-    elif work.mistyped or (work.failed and work.form["do"] in forms.FORMS):
+    elif work.mistyped or (work.failed and work.form["do"] in form_requests.FORMS):
         place = f"/do?{urlencode({'again': token})}"
     elif work.job:
         place = f"/job?{urlencode({'id': work.job, 'done': token})}"
