@@ -124,10 +124,17 @@ class Prefetch:
     async def _start(self) -> None:
         if self.pipeline.weighted is not None:
             await self._find_backlogs(self.queues)
-        for queue in self.queues:
-            self._current[queue] = self._least[queue]
-            await self.consumer.consume(work_queue(queue), self._least[queue], self.pipeline.receive)
+        self._current = dict(self._least)
+        consume, receive = self.consumer.consume, self.pipeline.receive
+        await asyncio.gather(*(consume(work_queue(queue), least, receive) for queue, least in self._least.items()))
         self.consuming = True
+
+    async def _resize(self, sizes: dict[str, int], priority: int = 0) -> None:
+        """Changes all at once, like `_start`: the Postgres broker sends the state of every queue with each change that is awaited."""
+        self._current |= sizes
+        await asyncio.gather(
+            *(self.consumer.resize(work_queue(queue), size, priority=priority) for queue, size in sizes.items())
+        )
 
     async def _stop(self) -> None:
         """Stops consuming and returns all waiting messages, so that other workers can run them."""
@@ -146,13 +153,13 @@ class Prefetch:
             return
         self.pipeline.messages.unpack(0.0 if full else UNPACK_SECONDS)
         now, begun = time.monotonic(), self.pipeline.begun.copy()
+        waiting, promised = self.pipeline.waiting, sum(self._current.values())
+        sizes, keep = dict[str, int](), dict[str, int]()
         for queue, current in self._current.items():
             rate = (begun[queue] - self._begun[queue]) / max(0.001, now - self._then)
             size = self.pipeline.bundle_size.get(queue, 1.0)
             least = self._least[queue]
-            if rate and (
-                current < least or (now - self._then < AHEAD_SECONDS and self.pipeline.waiting > rate * UNPACK_SECONDS)
-            ):
+            if rate and (current < least or (now - self._then < AHEAD_SECONDS and waiting > rate * UNPACK_SECONDS)):
                 least = max(2, math.ceil(least / size))  # more bundles than this would have to be unpacked
             # A worker that is full of shared calls keeps the jobs for its next ones, which would otherwise begin with a single job.
             kept = self._sizes[queue] and min(WIDE, self._sizes[queue] * self.pipeline.executor.gathering.calls)
@@ -160,12 +167,13 @@ class Prefetch:
             if next_ != current and not (full or self.settings.prefetch):
                 # The messages that the worker already holds do not count towards the new prefetch, but they do count
                 # towards the broker's limit.
-                promised = self.consumer.held + sum(self._current.values()) - current
-                next_ = max(least, min(next_, MOST_HELD - RESERVE - promised))
+                next_ = max(least, min(next_, MOST_HELD - RESERVE - (self.consumer.held + promised - current)))
             if next_ != current:
-                self._current[queue] = next_
-                await self.consumer.resize(work_queue(queue), next_, priority=-1 if full else 0)
-            self.pipeline.messages.return_waiting(queue, keep=kept if full else next_)
+                sizes[queue], promised = next_, promised + next_ - current
+            keep[queue] = kept if full else next_
+        await self._resize(sizes, -1 if full else 0)
+        for queue, most in keep.items():
+            self.pipeline.messages.return_waiting(queue, keep=most)
         if full:
             self.pipeline.return_unstarted()
         self._begun, self._then = begun, now
@@ -173,10 +181,8 @@ class Prefetch:
     async def _reopen(self) -> None:
         """Restores the prefetch of a worker that was full while it had company, once it has short runs again."""
         begun = self.pipeline.begun.copy()
-        for queue, current in self._current.items():
-            if current < self._least[queue] and begun[queue] - self._begun[queue] > 1:
-                self._current[queue] = self._least[queue]
-                await self.consumer.resize(work_queue(queue), self._least[queue], priority=0)
+        narrow = [queue for queue, current in self._current.items() if current < self._least[queue]]
+        await self._resize({queue: self._least[queue] for queue in narrow if begun[queue] - self._begun[queue] > 1})
         self._begun, self._then = begun, time.monotonic()
 
     def _competing(self, weighted: WeightedQueue) -> list[str]:

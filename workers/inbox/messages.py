@@ -183,10 +183,11 @@ class FairQueue:
                 taken += [runs.popleft() for _ in range(min(share, len(runs)))]
         return taken
 
-    def drop(self, unwanted: Callable[[DeliveredRun], bool]) -> list[DeliveredRun]:
-        """Removes and returns the unwanted deliveries."""
+    def drop(self, unwanted: Callable[[DeliveredRun], bool], queue: str | None = None) -> list[DeliveredRun]:
+        """Removes and returns the unwanted deliveries of a queue, or of all queues."""
         dropped: list[DeliveredRun] = []
-        for name, runs in self._queues.items():
+        for name in [queue] if queue else self._queues:
+            runs = self._queues[name]
             kept = self._queues[name] = deque()
             for delivered in runs:
                 (dropped if unwanted(delivered) else kept).append(delivered)
@@ -196,7 +197,7 @@ class FairQueue:
         """Removes and returns the runs of all but the first `keep` messages of a queue."""
         messages = list(dict.fromkeys(delivered.bundle or id(delivered) for delivered in self._queues[queue]))
         surplus = set(messages[keep:])
-        return self.drop(lambda delivered: (delivered.bundle or id(delivered)) in surplus) if surplus else []
+        return self.drop(lambda delivered: (delivered.bundle or id(delivered)) in surplus, queue) if surplus else []
 
 
 class WeightedQueue(FairQueue):
