@@ -51,10 +51,12 @@ def latest(announced: Sequence[Announced], names: Iterable[str] | None) -> dict[
     """
     if names is None:
         names = sorted({name for each in announced for name in (each.name, f"{each.app}.{each.name}")})
-    found = {}
+    found, by_name = {}, defaultdict[str, list[Announced]](list)
+    for each in announced:
+        by_name[each.name].append(each)
     for given in names:
         app, name = split_handler(given)
-        rows = [each for each in announced if each.name == name and app in {None, each.app}]
+        rows = [each for each in by_name[name] if app in {None, each.app}]
         if rows:
             first, *others = rows
             rivals = sorted(each.app for each in others if each.seen_at > first.seen_at - LATELY)
@@ -69,8 +71,8 @@ def clashes(announced: Iterable[Announced]) -> list[Clash]:
         by_name[each.name][each.app] = each.queues
     found = []
     for name, apps in sorted(by_name.items()):
-        served = Counter(queue for queues in apps.values() for queue in queues)
         if len(apps) > 1:
+            served = Counter(queue for queues in apps.values() for queue in queues)
             found.append(Clash(name, sorted(apps), sorted(queue for queue, n in served.items() if n > 1)))
     return found
 

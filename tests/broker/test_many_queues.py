@@ -1,11 +1,18 @@
 """The cost of a worker's queues grows with their number, and no faster."""
 
 from collections import Counter
+from contextlib import closing
 from types import SimpleNamespace
 
+import psycopg
 from rota.sched.broker import open_broker
 from rota.sched.broker.postgres import statements
 from rota.sched.member.settings import Settings
+from rota.sched.model.names import HandlerRow
+from rota.sched.store import open_store
+from rota.sched.store.postgres.connections.link import driving
+from rota.sched.store.postgres.jobs.handlers import ANNOUNCED
+from rota.sched.store.transaction import run_now
 from rota.workers.prefetch import Prefetch
 
 from tests.waiting import BOUND
@@ -33,3 +40,15 @@ async def test_a_worker_announces_its_queues_together_when_it_starts_and_when_it
     finally:
         await consumer.close()
     assert sent["announce"] < 20
+
+
+def test_the_queues_of_an_app_are_read_once_and_not_for_each_handler(store_url):
+    store = open_store(store_url)
+    with closing(store.link("test")) as link, psycopg.connect(store_url) as db:
+        for app in "ab":
+            queues = [f"{app}{n}" for n in range(10)]
+            link.run(store.announce([HandlerRow(queue, app, queue, {}) for queue in queues], queues))
+        rows = db.execute(ANNOUNCED, {"names": None, "age": None}).fetchall()
+        assert (len(rows), sum(len(row[6] or ()) for row in rows)) == (20, 20)
+        found = run_now(driving(db, store.announced(None)))
+    assert [row.queues for row in found] == [[f"{row.app}{n}" for n in range(10)] for row in found]

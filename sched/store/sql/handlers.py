@@ -88,7 +88,7 @@ def clashes_now(store: Base) -> Steps[list[Clash]]:
 
 def announced(names: Sequence[str] | None, since: str = "") -> Steps[list[Announced]]:
     """The handlers that apps have announced since then, the latest first."""
-    queues, h = (yield from served(since)), t.handler.c
+    queues, h = {app: sorted(own) for app, own in (yield from served(since)).items()}, t.handler.c
     named = [] if names is None else [h.name.in_(names)]
     rows = yield Query(sa.select(t.handler).where(h.seen_at > since, *named).order_by(h.seen_at.desc(), h.app))
     return [
@@ -99,7 +99,7 @@ def announced(names: Sequence[str] | None, since: str = "") -> Steps[list[Announ
             json.loads(row.args_schema),
             json.loads(row.options),
             datetime.fromisoformat(row.seen_at),
-            sorted(queues[row.app]),
+            queues.get(row.app, []),
             json.loads(row.declarations or "null"),
         )
         for row in rows

@@ -33,11 +33,12 @@ def _recent(row: str) -> str:
 
 
 ANNOUNCED = f"""
-select h.name, h.app, h.queue, h.args_schema, h.options, h.seen_at,
-  array(select s.queue from rota.served s where s.app = h.app and {_recent("s")} order by s.queue), h.declarations
+select h.name, h.app, h.queue, h.args_schema, h.options, h.seen_at, case when row_number() over (partition by h.app) = 1 then
+  array(select s.queue from rota.served s where s.app = h.app and {_recent("s")} order by s.queue) end, h.declarations
 from rota.handler h where {_recent("h")} and (%(names)s::text[] is null or h.name = any(%(names)s::text[]))
 order by h.seen_at desc, h.app
 """
+"""Only one row of each app has the app's queues, or the answer would grow with handlers times queues."""
 
 
 def write_handlers(handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[None]:
@@ -86,4 +87,6 @@ def clashes_now() -> Steps[list[Clash]]:
 
 def announced(names: Sequence[str] | None, age: timedelta | None = None) -> Steps[list[Announced]]:
     """The handlers with these short names, the latest announcement first. `age` leaves out older ones."""
-    return [Announced(*row) for row in (yield Query(ANNOUNCED, {"names": names, "age": age}))]
+    rows = [Announced(*row) for row in (yield Query(ANNOUNCED, {"names": names, "age": age}))]
+    queues = {row.app: row.queues for row in rows if row.queues is not None}
+    return [row._replace(queues=queues[row.app]) for row in rows]
