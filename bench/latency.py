@@ -1,12 +1,14 @@
 """Measure single jobs on a quiet scheduler and worker, in turns with PgQueuer. All times count from the call of `submit`.
 
-    shape      until                                             baseline
-    pgqueuer   the start of PgQueuer's handler
-    start      the start of the handler                          pgqueuer
-    wait       `client.wait` has returned the result             start
-    pooled     the start of the handler, with all behind PgBouncer
+    shape        until                                             baseline
+    pgqueuer     the start of PgQueuer's handler
+    start        the start of the handler                          pgqueuer
+    wait         `client.wait` has returned the result             start
+    pooled       the start of the handler, all behind PgBouncer    start
+    direct       the same, with ROTA_STORE_DIRECT                  start
+    direct_wait  `client.wait` has returned there                  wait
 
-A job follows the one before after 30 to 70 ms, and behind the pooler after ten times as long. `idle_cpu` is the share of a core that the
+A job follows the one before after 30 to 70 ms, and in `pooled` after ten times as long. `idle_cpu` is the share of a core that the
 scheduler and the worker use without jobs.
 
     make bench BENCH=latency
@@ -24,13 +26,14 @@ from functools import partial
 from common import ROOT, Report, Size, end, new_urls, open_bench, output, parse, rounds, spread
 from handlers import started
 from rota import Client
+from rota.sched.store import open_store
 from servers import PgBouncer, venv
 from usage import usage
 
 PEERS = ROOT / ".rota" / "peers"
 WARM_UP = 30
 IDLE_SECONDS = 5.0
-BASELINES = {"start": "pgqueuer", "wait": "start"}
+BASELINES = {"start": "pgqueuer", "wait": "start", "pooled": "start", "direct": "start", "direct_wait": "wait"}
 
 Figures = dict[str, float]
 
@@ -60,19 +63,23 @@ def pgqueuer(jobs: int) -> Figures:
                 end(worker)
 
 
-def rota(jobs: int, *, waits: bool = False, pooled: bool = False, broker: str = "rabbitmq") -> Figures:
+def rota(
+    jobs: int, *, waits: bool = False, pooled: bool = False, direct: bool = False, broker: str = "rabbitmq"
+) -> Figures:
+    polls = pooled and not direct
     with open_bench(broker=broker) as bench, ExitStack() as stack:
         if pooled:
             pooler = PgBouncer(ROOT / ".rota" / "bench-pgbouncer", bench.store)
             stack.callback(pooler.destroy)
             pooler.start()
             bench.env["ROTA_STORE"] = pooler.url
+        bench.env["ROTA_STORE_DIRECT"] = bench.store if direct else ""
         pids = [stack.enter_context(bench.member(kind)) for kind in ("scheduler", "worker")]
-        client = stack.enter_context(Client.open(bench.env["ROTA_STORE"]))
+        client = stack.enter_context(Client(open_store(bench.env["ROTA_STORE"], bench.env["ROTA_STORE_DIRECT"])))
         client.wait(client.submit(started.call()))
         sent, waited = {}, []
-        for n, pause in enumerate(pauses(jobs // 10 if pooled else jobs)):
-            time.sleep(pause * 10 if pooled and n >= WARM_UP else pause)
+        for n, pause in enumerate(pauses(jobs // 10 if polls else jobs)):
+            time.sleep(pause * 10 if polls and n >= WARM_UP else pause)
             now = time.time()
             job = client.submit(started.call())
             sent[job] = now
@@ -88,7 +95,7 @@ def rota(jobs: int, *, waits: bool = False, pooled: bool = False, broker: str = 
 def main() -> None:
     options = parse(
         __doc__,
-        jobs=Size(300, 200, 20, "number of jobs; behind the pooler, a tenth"),
+        jobs=Size(300, 200, 20, "number of jobs; in `pooled`, a tenth"),
         rounds=Size(5, 1, 1, "number of rounds"),
         minutes=Size(15.0, 15.0, 15.0, "time limit: no round starts that would end later"),
     )
@@ -98,6 +105,8 @@ def main() -> None:
         "start": rota,
         "wait": partial(rota, waits=True),
         "pooled": partial(rota, pooled=True),
+        "direct": partial(rota, pooled=True, direct=True),
+        "direct_wait": partial(rota, pooled=True, direct=True, waits=True),
     }
     report = Report("latency", options)
     results = [{name: measure(options.jobs) for name, measure in shapes.items()} for _ in rounds(options, report)]

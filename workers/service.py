@@ -36,6 +36,7 @@ from rota.sched.member.lifecycle import (
     end_at_once,
     every,
     rejoining,
+    require_direct,
     set_within,
     stop_on_signals,
     tolerant,
@@ -152,7 +153,7 @@ class Worker:
         self._parent = parent
         self._queues = served_queues(app, parse_queues(settings.queues))
         self._weights = queue_weights(app, settings)
-        self._store = open_store(settings.store)
+        self._store = open_store(settings.store, settings.store_direct)
         self._links = links = MemberLinks(self._store, "worker")
         self._begin_link, self._end_link = links.link("worker begin"), links.link("worker finish")
         self._pools = Pools(self._store, settings.concurrency)
@@ -240,6 +241,7 @@ class Worker:
 
     async def _run(self, stop: asyncio.Event) -> None:
         identity = await self._begin_link.run(self._store.identity())  # fails at once if the store is not usable
+        await require_direct(self._store)
         await self.announce(self._end_link)
         await self._publisher.start(store=identity)
         await self._consumer.subscribe(CONTROL, lambda _: self._cancel_requested.set())

@@ -1,9 +1,11 @@
-"""Parses the URLs of brokers and stores. Pure.
+"""Parses the URLs of brokers and stores.
 
 Rota never logs, raises or shows a URL without masking it first (`rota.sched.base.masks`).
 """
 
+import os
 import re
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -26,6 +28,9 @@ HANDSHAKE_SECONDS = 10.0
 
 SCHEME_ALIASES = {"pyamqp": "amqp", "librabbitmq": "amqp", "pyamqps": "amqps"}
 """Celery's names for the schemes of RabbitMQ."""
+
+DIRECT_SOURCES: list[Callable[[], object]] = [lambda: os.environ.get("ROTA_STORE_DIRECT")]
+"""The functions that read ROTA_STORE_DIRECT. The first non-empty result wins, as in `sizes.SOURCES`."""
 
 _NEXT_URL = re.compile(r"[;,](?=[a-z+]+://)")
 _UNESCAPED = re.compile(r"\s|%(?![0-9A-Fa-f]{2})|%00")
@@ -254,3 +259,8 @@ def check_url(url: object, app: str) -> str:
             f"the store of app {app} is {shown(url)}: give a URL as text, or leave it out to use ROTA_STORE"
         )
     return url
+
+
+def direct_url() -> str:
+    """The text of ROTA_STORE_DIRECT, or "" if it is not set."""
+    return str(next(filter(None, (source() for source in DIRECT_SOURCES)), "")).strip()

@@ -302,9 +302,9 @@ class ReadMethods(Base):
 
         On Postgres, a second connection is notified of the end at once, for up to 64 jobs of a client. `wait` also
         polls the store: after 20 ms, and then less often, down to once a second. Polling finds the end on other stores,
-        behind a connection pooler, and if the transaction that ends the run was already open when `wait` began. `wait`
-        continues after an outage of the store. A dead run raises RunFailed at once. If you redrive the run, call `wait`
-        again.
+        behind a connection pooler without ROTA_STORE_DIRECT, and if the transaction that ends the run was already open
+        when `wait` began. `wait` continues after an outage of the store. A dead run raises RunFailed at once. If you
+        redrive the run, call `wait` again.
 
         Args:
             target: the result of `submit`, or the id or job key of a job that runs once. For a schedule, its next run or an earlier one, as

@@ -51,6 +51,8 @@ class Settings:
 
     store: str = field(default="", repr=False)
     """URL of the store, such as `postgresql://app:secret@127.0.0.1:5432/app`."""
+    store_direct: str = field(default="", repr=False)
+    """If the store's URL leads to a pooler: the same Postgres database without it, for notifications. Your own program reads it, too."""
     broker: str = field(default="", repr=False)
     """URL of RabbitMQ, such as `amqp://rota:secret@127.0.0.1:5672/vhost`. `amqps://` uses TLS. Default: `store`, for Postgres alone."""
     broker_password: str = field(default="", repr=False)
@@ -203,7 +205,7 @@ class Settings:
             value[name] = list(value[name])
         for name in ("broker_password", "web_password", "web_read_password"):
             value[name] = "***" if value[name] else None
-        for name in ("store", "broker", "broker_management"):
+        for name in ("store", "store_direct", "broker", "broker_management"):
             value[name] = mask(value[name]) or None
         for name in ("app", "namespace", "metrics", "web_user_header", "web_prefix"):
             value[name] = value[name] or None

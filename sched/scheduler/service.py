@@ -26,7 +26,7 @@ from rota.sched.gateway.ingest import Ingest
 from rota.sched.gateway.notices import publish_notices
 from rota.sched.member import broker_care, monitor
 from rota.sched.member.heartbeat import Heartbeat, Trust, join
-from rota.sched.member.lifecycle import every, rejoining, stop_on_signals, tolerant, until_first
+from rota.sched.member.lifecycle import every, rejoining, require_direct, stop_on_signals, tolerant, until_first
 from rota.sched.member.same_server import SameServer
 from rota.sched.member.stats import Stats
 from rota.sched.model.metrics import run_seconds
@@ -86,7 +86,7 @@ def tune_collections() -> None:
 class Scheduler:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._store = open_store(settings.store)
+        self._store = open_store(settings.store, settings.store_direct)
         self._scheduling = scheduling_of(self._store)
         self._links = links = MemberLinks(self._store, "scheduler")
         self._link, self._command_link, self._house_link = map(links.link, ("claims", "commands", "housekeeping"))
@@ -117,6 +117,7 @@ class Scheduler:
 
     async def _run(self, stop: asyncio.Event) -> None:
         identity = await self._link.run(self._store.identity())  # fails at once if the store is not usable
+        await require_direct(self._store)
         await self._publisher.start(store=identity)  # fails at once if the vhost belongs to another store
         listening = asyncio.create_task(self._scheduling.listen(self._wake, self._broadcast_cancel))
         parts = (self._store, self._command_link, self._consumer, self._publisher)

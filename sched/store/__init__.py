@@ -33,8 +33,11 @@ Importing it directly saves the search for an entry point, which reads a file of
 """
 
 
-def open_store(url: str) -> Store:
-    """The store at `url`. Does not connect yet. Raises UsageError if no store supports the URL's scheme."""
+def open_store(url: str, direct: str = "") -> Store:
+    """The store at `url`. Does not connect yet. Raises UsageError if no store supports the URL's scheme.
+
+    direct: the setting `store_direct`, which only Postgres uses. Default: ROTA_STORE_DIRECT.
+    """
     if not isinstance(url, str):
         raise UsageError(
             f"the store's URL is {shown(url)}: give text such as postgresql://USER:PASSWORD@HOST:PORT/DATABASE"
@@ -44,7 +47,7 @@ def open_store(url: str) -> Store:
         postgres = scheme in _POSTGRES
         kind = import_module(_POSTGRES[scheme]).PostgresStore if postgres else find_plugin(ENTRY_POINTS, scheme)
     if kind is not None:
-        store: Store = kind(url)
+        store: Store = kind(url, direct) if postgres else kind(url)
         return store
     known = ", ".join(sorted(entry.name for entry in entry_points(group=ENTRY_POINTS)))
     near = [own for start, own in _NEAR.items() if "://" in url and start in url.partition("://")[0].lower()]

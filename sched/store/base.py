@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.errors import NotFound
 from rota.sched.model.waits import waits_for
 from rota.sched.store.transaction import Steps, Transaction, transaction
+lazy from rota.sched.base.check import Check
 lazy from rota.sched.model.edits import Change
 lazy from rota.sched.model.limits import LimitChange
 lazy from rota.sched.model.names import Clash, HandlerRow
@@ -34,6 +35,9 @@ class BaseStore(_Checked):
     swept_line = ""
     throwaway = bounds_lock_waits = listening = has_lanes = False
     on_waiters: Callable[[Sequence[str]], None] = staticmethod(lambda _: None)
+
+    def check_direct(self) -> Check | None:
+        return None
 
     @transaction()
     def change[T](self, target: str, change: Change[T]) -> Steps[T]:

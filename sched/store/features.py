@@ -45,6 +45,9 @@ class Features(Protocol):
     `listen` calls it with the ids of jobs that have started to wait for other jobs (`needs`).
     """
 
+    def check_direct(self) -> Check | None:
+        """Tries the URL that leads notifications past a pooler (ROTA_STORE_DIRECT). None if the store uses none. Blocks."""
+
     # Supports `Client.retry`.
 
     def hasten(self, job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:

@@ -98,7 +98,7 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
         (fences) continue above all known ones. Otherwise an old message or attempt could pass for a current one.
     take_broker: transfer the broker's vhost to this store.
     """
-    store = open_store(settings.store)
+    store = open_store(settings.store, settings.store_direct)
     identity, in_use, queues, members = None, None, [], []
     figures: Sequence[Mapping[str, Any]] = ()
     unneeded: list[str] = []
@@ -130,6 +130,7 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
             own, blocked = [Check("store", "failed", str(error), "see the message")], True
         else:
             blocked = any(check.figures == READ_ONLY for check in own)
+            own += filter(None, [store.check_direct()])
     if blocked:  # an unusable store causes these symptoms, so report only the store
         members = [check for check in members if check.name not in _SYMPTOMS]
         broker = [] if settings.broker == STORE_BROKER else [check for check in broker if check.name not in _SYMPTOMS]

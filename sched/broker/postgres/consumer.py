@@ -7,8 +7,8 @@ last poll (a "look" in the code) did not fill its prefetch. A publish notifies o
 causes no notifications. A consumer without room polls again as soon as it acknowledges a message.
 
 A publish that runs at the same time as an announcement may still see the previous announcement, and notify no one. So a
-consumer keeps polling after it has announced room, with growing pauses. Behind a connection pooler, a consumer gets no
-notifications, so its pauses stay short.
+consumer keeps polling after it has announced room, with growing pauses. Behind a connection pooler without a direct
+URL, a consumer gets no notifications, so its pauses stay short.
 """
 
 import asyncio
@@ -224,7 +224,8 @@ class StoreConsumer(StoreLink):
         await self._link.run(sql.run("join", sql.JOIN, again=False, me=self._me, lease=self._lease))
         self.epoch += 1
         self._listener = asyncio.create_task(self._listen(tried := asyncio.Event()))
-        await tried.wait()
+        with suppress(TimeoutError):  # a direct URL that does not answer must not cost the lease
+            await asyncio.wait_for(tried.wait(), min(BEAT_SECONDS, self._lease / 3))
         self._beat_at = 0.0
 
     def _ended(self) -> None:

@@ -96,7 +96,7 @@ class StorePublisher(StoreLink, Publisher):
 
     async def _hand(self, queue: str, delay: int, message: Outgoing) -> bool:
         properties = _properties(message)
-        if delay or self._store.pooled or len(message.body) + len(properties) > LONGEST_COPY:
+        if delay or self._store.deaf or len(message.body) + len(properties) > LONGEST_COPY:
             return False
         return bool(
             await self._link.run(sql.run("hand", sql.HAND, queue=queue, body=message.body, properties=properties))

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, closing, suppress
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, cast
 
 import psycopg
@@ -11,9 +11,10 @@ from psycopg import errors
 from rota.sched.base.errors import StoreFault, Unreachable, UsageError
 from rota.sched.base.ids import RunKey, check_name
 from rota.sched.base.masks import mask
-from rota.sched.base.urls import shown, split_url
+from rota.sched.base.urls import direct_url, shown, split_url
 from rota.sched.store.common.forbid_commit import causes
 from rota.sched.store.first_use import method, static
+from rota.sched.store.postgres.connections.direct import ListenLink, check_direct
 from rota.sched.store.postgres.connections.forbid_commit import seal
 from rota.sched.store.postgres.connections.hosts import Hosts, for_libpq
 from rota.sched.store.postgres.connections.link import (
@@ -88,18 +89,32 @@ class PostgresStore(Base):
 
     bounds_lock_waits = has_lanes = True
 
-    def __init__(self, url: str) -> None:
-        scheme, _, rest = url.partition("://")
-        try:
-            split_url(url)  # first, so that no error message quotes part of a password as an option
-            self.url = for_libpq(f"postgresql://{rest}")
-            self._hosts = _hosts(url, self.url)
-        except ValueError as error:
-            expected = "expected postgresql://USER:PASSWORD@HOST:PORT/DATABASE"
-            raise UsageError(f"store URL {shown(url)}: {expected}; {error}") from None
-        self.masked_url = f"{scheme}://{mask(url).partition('://')[2]}"
+    def __init__(self, url: str, direct: str = "") -> None:
+        self.url, self._hosts = _parse(url, "store URL")
+        self.masked_url = f"{url.partition('://')[0]}://{mask(url).partition('://')[2]}"
+        self._direct_url = direct or direct_url()
         self._headroom = Headroom(self.link("headroom"))
-        self.listener = Listener(partial(AsyncLink, self._hosts, "listen"))
+        self.listener = Listener(partial(self._listen_link, AsyncLink, "listen"))
+
+    @cached_property
+    def _direct(self) -> Hosts | None:
+        """The hosts of ROTA_STORE_DIRECT. Raises UsageError for an invalid URL, which concerns only those who listen."""
+        return _parse(self._direct_url, "ROTA_STORE_DIRECT")[1] if self._direct_url else None
+
+    def _listen_link(self, kind: type[Link | AsyncLink], purpose: str) -> ListenLink:
+        return ListenLink(kind(self._hosts, purpose), self._direct and kind(self._direct, purpose))
+
+    def check_direct(self) -> Check | None:
+        try:
+            hosts = self._direct
+        except UsageError as error:
+            return Check("notifications", "failed", str(error), "correct it, or unset it")
+        return hosts and check_direct(self.link("check"), Link(hosts, "check"), mask(self._direct_url))
+
+    @property
+    def deaf(self) -> bool:
+        """Whether a pooler keeps notifications from this process."""
+        return self.pooled and not self._direct_url
 
     @property
     def pooled(self) -> bool:
@@ -122,7 +137,7 @@ class PostgresStore(Base):
         return replace(txn, steps=own_steps, single=False, lock_seconds=seconds)
 
     def end_watcher(self) -> EndWatcher:
-        return EndWatcher(lambda: self.link("wait"))
+        return EndWatcher(partial(self._listen_link, Link, "wait"))
 
     def engine(self, purpose: str, size: int) -> sa.Engine:
         return engines.engine(self._hosts, purpose, size)
@@ -543,9 +558,22 @@ def _rows(connection: sa.Connection) -> PlainRows:
     return rows
 
 
+def _parse(url: str, what: str) -> tuple[str, Hosts]:
+    """Returns a URL in libpq's form, and its hosts. Raises UsageError, which calls the URL `what`."""
+    try:
+        split_url(url)  # first, so that no error message quotes part of a password as an option
+        driver_url = for_libpq(f"postgresql://{url.partition('://')[2]}")
+        return driver_url, _hosts(url, driver_url)
+    except ValueError as error:
+        expected = "expected postgresql://USER:PASSWORD@HOST:PORT/DATABASE"
+        raise UsageError(f"{what} {shown(url)}: {expected}; {error}") from None
+
+
 def _hosts(url: str, driver_url: str) -> Hosts:
     """Raises ValueError for a URL that cannot be used. Unlike libpq's errors, the message contains no part of the URL."""
     parts = split_url(url)
+    if url.partition("://")[0].partition("+")[0] not in {"postgresql", "postgres"}:
+        raise ValueError("it has another scheme")
     with suppress(psycopg.Error, UnicodeError):
         if parts.path.strip("/"):
             return Hosts(driver_url)

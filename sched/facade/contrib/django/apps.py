@@ -7,7 +7,7 @@ from django.db.backends.signals import connection_created
 from django.db.models.signals import post_migrate, pre_migrate
 from rota.contrib.django import clients, config, handler_transaction, submitting, tables
 from rota.contrib.django.checks import check_backends, check_databases, check_settings
-from rota.sched.base import sealing, sizes
+from rota.sched.base import sealing, sizes, urls
 from rota.sched.client import default
 
 
@@ -23,6 +23,7 @@ class RotaConfig(AppConfig):  # type: ignore[misc]  # Django has no types
         config.remember_databases()
         sizes.SOURCES.insert(0, lambda: config.values().get("MAX_ARGS"))
         sealing.SOURCES.insert(0, lambda: config.values().get("SECRET_KEYS"))
+        urls.DIRECT_SOURCES.insert(0, lambda: config.values().get("STORE_DIRECT"))
         checks.register(check_settings)
         checks.register(check_databases)
         checks.register(check_backends)

@@ -13,7 +13,8 @@ from dataclasses import dataclass
 
 from rota.sched import watchdog
 from rota.sched.store.protocol import PATIENCE
-lazy from rota.sched.store.postgres.connections.link import AsyncLink
+from rota.sched.store.transaction import run_awaited
+lazy from rota.sched.store.postgres.connections.direct import ListenLink
 lazy from rota.sched.store.postgres.connections.waits import AsyncConnection
 
 log = logging.getLogger(__name__)
@@ -46,14 +47,14 @@ class Subscription:
 class Listener:
     """Serves the subscriptions of one event loop. It keeps a connection only while there is a subscription."""
 
-    def __init__(self, link: Callable[[], AsyncLink]) -> None:
+    def __init__(self, link: Callable[[], ListenLink]) -> None:
         self._link = link
         self._subscriptions: list[Subscription] = []
         self._task: asyncio.Task[None] | None = None
         self._wake = asyncio.Event()
 
     async def listen(self, subscription: Subscription) -> None:
-        """Runs until it is cancelled. Returns if the store is behind a pooler, where LISTEN succeeds but nothing arrives."""
+        """Runs until it is cancelled. Returns behind a pooler without a direct URL, where LISTEN succeeds but nothing arrives."""
         self._subscriptions.append(subscription)
         if self._task is None or self._task.done():
             self._wake = asyncio.Event()
@@ -75,8 +76,7 @@ class Listener:
         link, warned = self._link(), False
         while True:
             try:
-                connection = await link.connection()
-                if link.pooled:
+                if (connection := await run_awaited(link.connection())) is None:
                     return
                 warned = False
                 await self._serve(connection)
@@ -85,7 +85,7 @@ class Listener:
                     log.warning("cannot listen for the store's notifications, so polling for now: %s", error)
                 warned = True
             finally:
-                await link.close()
+                await run_awaited(link.close())
             for each in self._subscriptions:
                 each.hearing(False)
             await asyncio.sleep(AGAIN_SECONDS)

@@ -15,16 +15,17 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from itertools import islice
 
 import psycopg
 from psycopg import sql
 from rota.sched import watchdog
-from rota.sched.base.errors import RotaError
+from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.store.features import Watcher
 from rota.sched.store.protocol import PATIENCE
-lazy from rota.sched.store.postgres.connections.link import Link
+from rota.sched.store.transaction import run_now
+lazy from rota.sched.store.postgres.connections.direct import ListenLink
 
 log = logging.getLogger(__name__)
 
@@ -35,6 +36,8 @@ Further jobs are watched as earlier ones end.
 """
 IDLE_SECONDS = 10.0
 """The thread and its connection end after this time without a caller."""
+DEAF_SECONDS = 3600.0
+"""The time until the next try, after a pooler or a wrong direct URL has made LISTEN useless."""
 _WATCH = sql.SQL("listen {}; select pg_try_advisory_lock_shared(1919906913, uuid_hash({}))")
 _FORGET = sql.SQL("unlisten {}; select pg_advisory_unlock_shared(1919906913, uuid_hash({}))")
 _CHANNEL = "rota_"
@@ -43,7 +46,7 @@ _CHANNEL = "rota_"
 class EndWatcher(Watcher):
     """Watches the jobs of one client in one process."""
 
-    def __init__(self, link: Callable[[], Link]) -> None:
+    def __init__(self, link: Callable[[], ListenLink]) -> None:
         self._link = link
         self._lock = threading.Lock()
         self._callers: dict[str, list[Callable[[], None]]] = {}
@@ -51,7 +54,7 @@ class EndWatcher(Watcher):
         """The thread, and a socket that wakes it."""
         self._linger = IDLE_SECONDS
         self._again_at = 0.0
-        """No new thread starts before this time, because the last thread found a pooler, where LISTEN is useless."""
+        """No new thread starts before this time, because the last thread found LISTEN useless."""
 
     @contextmanager
     def watching(self, job_id: str, hear: Callable[[], None]) -> Iterator[None]:
@@ -93,18 +96,17 @@ class EndWatcher(Watcher):
                 self._thread[1].send(b".")
 
     def _run(self, pokes: socket.socket) -> None:
-        with pokes, closing(self._link()) as link:
+        with pokes:
             while True:
                 pause = 0.0
                 try:
-                    connection = link.connection()
-                    if link.pooled:
-                        pause = 3600.0
-                    else:
-                        self._serve(connection, pokes)
+                    if not self._listen(pokes):
+                        pause = DEAF_SECONDS
+                except UsageError as error:
+                    log.warning("`wait` polls for the ends of runs, because %s", error)
+                    pause = DEAF_SECONDS
                 except (psycopg.Error, OSError, RotaError) as error:
                     log.debug("cannot listen for the ends of runs: %s", error)
-                    link.close()
                     time.sleep(1.0)
                 with self._lock:
                     if pause or not self._callers:
@@ -112,6 +114,16 @@ class EndWatcher(Watcher):
                         self._thread[1].close()
                         self._thread, self._again_at = None, time.monotonic() + pause
                         return
+
+    def _listen(self, pokes: socket.socket) -> bool:
+        """Serves the callers on one connection. Returns False at once if no connection would get notifications."""
+        link = self._link()
+        try:
+            if connection := run_now(link.connection()):
+                self._serve(connection, pokes)
+            return connection is not None
+        finally:
+            run_now(link.close())
 
     def _serve(self, connection: psycopg.Connection[object], pokes: socket.socket) -> None:
         """Listens for the jobs that callers wait for. Returns after a while without callers, when it watches no job."""

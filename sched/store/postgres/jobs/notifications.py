@@ -1,7 +1,8 @@
 """Receives the notifications that clients, schedulers and workers send.
 
-Behind a pooler in transaction mode LISTEN succeeds, but notifications never arrive. Schedulers then check several times
-a second whether the server has committed anything. That costs a twentieth of a *poll*, their query for due jobs.
+Behind a pooler in transaction mode LISTEN succeeds, but notifications never arrive. Without a direct URL, schedulers
+then check several times a second whether the server has committed anything. That costs a twentieth of a *poll*, their
+query for due jobs.
 """
 
 import asyncio
@@ -52,7 +53,9 @@ async def follow(
     link = store.async_link("listen")
     while True:
         await store.listener.listen(Subscription([WAKE_CHANNEL], heard, hearing))
-        log.info("the store is behind a pooler, so schedulers get no notifications, and poll for due jobs")
+        log.info(
+            "the store is behind a pooler, so schedulers poll for due jobs: set ROTA_STORE_DIRECT for notifications"
+        )
         try:
             await _follow_commits(link, hear, asleep)
         except Exception as error:  # noqa: BLE001 - the scheduler works without this
