@@ -4,6 +4,7 @@ import asyncio
 from typing import NoReturn
 from urllib.parse import urlencode
 
+from rota.cli.web.filters import filled
 from rota.cli.web.paging import Rows, read_page
 from rota.cli.web.run_lists import LISTS
 from rota.sched.base.errors import NotFound, Refused, UsageError
@@ -15,7 +16,7 @@ lazy from rota.sched.store.views import RowKind
 SHOWN = 10
 """The most rows that the screen shows of each list."""
 STEPS = 5
-"""The most steps of the search in each list. They cover 100,000 rows."""
+"""The steps of the search in each list on a page after the first, which takes one step so that it appears at once."""
 SURE = 12
 """A text of this length is not the start of an id by chance, as a short order number can be."""
 
@@ -23,7 +24,8 @@ SURE = 12
 async def find(desk: Desk, query: Query) -> Context:
     """Opens the job that has the text as its id, name or key. Otherwise searches all lists for the text.
 
-    An order key or the start of an id opens its job only if nothing else matches.
+    An order key or the start of an id opens its job only if nothing else matches. The address of a later page has the cursor of
+    each list whose search has stopped, under that list's name.
     """
     text, client = query.get("q", "").strip(), desk.client
     if not text:
@@ -38,8 +40,14 @@ async def find(desk: Desk, query: Query) -> Context:
     else:
         _open(text)
     kinds: dict[str, RowKind] = {name: of.kind for name, of in LISTS.items()} | {"schedules": "schedule"}
-    searches = (read_page(desk, Rows(kind, {"search": text}), SHOWN, most_steps=STEPS) for kind in kinds.values())
-    found = await asyncio.gather(*searches)
+    cursors = filled(query, kinds)
+    kinds, steps = ({name: kinds[name] for name in cursors}, STEPS) if cursors else (kinds, 1)
+    found = await asyncio.gather(
+        *(
+            read_page(desk, Rows(kind, {"search": text}), SHOWN, cursors.get(name), steps)
+            for name, kind in kinds.items()
+        )
+    )
     guess, doubt = None, ""
     try:
         guess = None if namesakes else await client.search(text)
@@ -48,7 +56,8 @@ async def find(desk: Desk, query: Query) -> Context:
     if guess and not any(page.rows or (page.stopped and len(text) < SURE) for page in found):
         _open(guess)
     pages = dict(zip(kinds, found, strict=True))
-    shown = {"text": text, "pages": pages, "guess": guess, "doubt": doubt}
+    shown: Context = {"text": text, "pages": pages, "guess": guess, "doubt": doubt, "later": bool(cursors)}
+    shown["onward"] = {name: page.after for name, page in pages.items() if page.stopped}
     return {"command": "", "namesakes": namesakes[:SHOWN], "all_namesakes": len(namesakes), **shown}
 
 

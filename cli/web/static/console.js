@@ -118,6 +118,19 @@ function replace(page) {
   main.dispatchEvent(new Event("refreshed"));
 }
 
+// The search of all lists goes on by itself, through five million rows of each list. After that or an error, its link remains.
+async function searchOn() {
+  for (let pages = 0; pages < 50; pages++) {
+    const onward = main.querySelector("#progress a[rel=next]");
+    if (!onward) return;
+    const page = new DOMParser().parseFromString(await (await fetch(onward.href)).text(), "text/html");
+    if (!page.getElementById("found")) return;
+    label(page);
+    document.getElementById("found").append(...page.getElementById("found").children);
+    document.getElementById("progress").replaceChildren(...page.getElementById("progress").childNodes);
+  }
+}
+
 function refreshLater() {
   setTimeout(refresh, main.querySelector(".stream.live") ? 500 : SECONDS * 1000);
 }
@@ -199,6 +212,7 @@ if (filters && matchMedia("(max-width: 640px)").matches) {
 
 showPause();
 label(main);
+searchOn();
 if (!main.querySelector(".ask, .mistake, .still")) {
   button.hidden = false;
   refreshLater();

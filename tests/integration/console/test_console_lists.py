@@ -62,9 +62,10 @@ def test_an_operator_reaches_every_row_of_a_large_store(broker, store_url, tmp_p
 
             search(browser, "1234")
             browser.sees('[{"order": 1234}]')
-            assert "ORD-1234" in browser.text
+            browser.sees("ORD-1234")
             search(browser, "EARL")
-            browser.sees("Schedules 2 matches")
+            browser.sees("The search has covered all lists.")
+            assert len(ids(browser)) == 2
             search(browser, "invoice-7")
             browser.until("the job", lambda: "/job?id=invoice-7" in browser.driver.current_url)
 

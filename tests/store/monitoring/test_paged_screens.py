@@ -139,7 +139,7 @@ def test_the_search_field_opens_a_job_or_shows_the_matches(place):
             assert keyed in page
         found = get("/find?q=1234")
         assert sorted(jobs_in(found)) == sorted([dead, keyed])
-        assert "Nothing matches under Live, Ended, Schedules" in found
+        assert re.findall(r"<h2>(\w+)", found) == ["Dead", "Upcoming"]
         assert "<title>Job" in get(link(found, "open its job"))
         assert jobs_in(get(link(get("/find?q=ord-1234"), "Open this list"))) == [dead]
         assert set(jobs_in(get("/find?q=acm"))) == {twins[0]}
@@ -180,8 +180,13 @@ def test_the_search_field_says_where_it_has_stopped_and_goes_on(place, monkeypat
     place.sql("""update rota.dead set args = '{"order": 1234}' where reason = 'old'""")
     with reader(place.url) as get:
         first = get("/find?q=1234")
-        assert "Dead no match so far The search has not ended: it has read about 100 rows, up to 2" in text(first)
-        rest = get(link(first, "Search on"))
+        assert "Dead: The search has not ended: it has read about 20 rows, up to 2" in text(first)
+        pages = [first]
+        while onward := link(pages[-1], "Search on"):
+            pages.append(get(onward))
+        assert sum(len(jobs_in(each)) for each in pages) == 10
+        assert "The search has covered all lists." in pages[-1]
+        rest = get(link(get("/runs?list=dead&search=1234"), "Search on"))
         assert (len(jobs_in(rest)), "This is the end of the list" in rest, 'class="still"' in rest) == (10, True, True)
         assert "Dead may have matches : its search has not ended" in text(get("/runs?search=1234"))
 
