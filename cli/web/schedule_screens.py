@@ -43,6 +43,7 @@ def _strip(latest: Sequence[RunRow]) -> Any:
 async def _forecast(desk: Desk, query: Query) -> tuple[Forecast | None, Context]:
     """Returns the forecast that an address asks for, if it is ready, and the values for a page that shows it or waits for it."""
     jitter, filters = seconds(query.get("jitter") or "5m", "jitter"), filled(query, JOB_FILTERS)
+    await desk.status()  # the page needs it, and would read it more slowly beside the computation
     found = await desk.forecasts.get(repr((filters, jitter)), keywords(filters), jitter)
     shown: Context = {"jitter": jitter, "kept": filled(query, [*JOB_FILTERS, "jitter"]), "progress": None}
     if isinstance(found, Forecast):
