@@ -28,6 +28,7 @@ from rota.sched.broker.topology import CONTROL
 from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
 from rota.sched.member import broker_care, monitor
+from rota.sched.member.direct_url import require_direct
 from rota.sched.member.heartbeat import Trust, join
 from rota.sched.member.lifecycle import (
     LAST_ACTS,
@@ -36,7 +37,6 @@ from rota.sched.member.lifecycle import (
     end_at_once,
     every,
     rejoining,
-    require_direct,
     set_within,
     stop_on_signals,
     tolerant,

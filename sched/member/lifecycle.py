@@ -15,8 +15,7 @@ from typing import Any, NoReturn
 lazy import fcntl
 
 from rota.sched.base.chance import CHANCE
-from rota.sched.base.errors import StoreFault, Unreachable, UsageError
-lazy from rota.sched.store.protocol import Store
+from rota.sched.base.errors import StoreFault, Unreachable
 
 log = logging.getLogger(__name__)
 
@@ -228,9 +227,3 @@ async def tolerant[T](logger: logging.Logger, what: str, step: Awaitable[T]) -> 
     except (Unreachable, StoreFault) as error:
         logger.warning("%s: %s", what, error)
         return None
-
-
-async def require_direct(store: Store) -> None:
-    """Raises UsageError if ROTA_STORE_DIRECT is wrong. If it is only out of reach, the store's listener warns and keeps trying."""
-    if (check := await asyncio.to_thread(store.check_direct)) and check.state == "failed":
-        raise UsageError(f"{check.text}: {check.remedy}")

@@ -25,8 +25,9 @@ from rota.sched.gateway.events import publish_events
 from rota.sched.gateway.ingest import Ingest
 from rota.sched.gateway.notices import publish_notices
 from rota.sched.member import broker_care, monitor
+from rota.sched.member.direct_url import require_direct
 from rota.sched.member.heartbeat import Heartbeat, Trust, join
-from rota.sched.member.lifecycle import every, rejoining, require_direct, stop_on_signals, tolerant, until_first
+from rota.sched.member.lifecycle import every, rejoining, stop_on_signals, tolerant, until_first
 from rota.sched.member.same_server import SameServer
 from rota.sched.member.stats import Stats
 from rota.sched.model.metrics import run_seconds

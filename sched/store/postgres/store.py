@@ -109,7 +109,7 @@ class PostgresStore(Base):
             hosts = self._direct
         except UsageError as error:
             return Check("notifications", "failed", str(error), "correct it, or unset it")
-        return hosts and check_direct(self.link("check"), Link(hosts, "check"), mask(self._direct_url))
+        return check_direct(self.link("check"), Link(hosts, "check"), mask(self._direct_url)) if hosts else None
 
     @property
     def deaf(self) -> bool:
