@@ -33,6 +33,11 @@ from rota.sched.base.storable import for_jsonb
 
 MOST_STEPS, MOST_SIGNALS, MOST_AWAITED = 10_000, 10_000, 100
 """The most steps of a run, the most signals of a job, and the most signals that one wait names."""
+RECOUNT = 1000
+"""A new signal gets the `number` of its job's latest one, plus one. After each multiple of this, the store counts them instead.
+
+That corrects for signals that were moved, deleted, or sent at the same time. It divides MOST_SIGNALS, so only a count refuses one.
+"""
 VALUE_LIMIT, RUN_LIMIT = 1024 * 1024, 32 * 1024 * 1024
 """The most bytes of JSON in one step result or signal, and in all step results of a run together."""
 NAME_LIMIT = 200

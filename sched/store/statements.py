@@ -583,11 +583,17 @@ class Statements(Protocol):
         be retried (`retry_for`).
         """
 
+    def add_waits(self, key: RunKey, steps: Sequence[Step]) -> Steps[None]:
+        """Stores new waits or calls that have not ended. Fails if one of them has a row."""
+
     def clear_expiry(self, key: RunKey) -> Steps[None]:
         """Keeps a locked run from expiring, because it has stored calls."""
 
-    def first_signals(self, key: RunKey, most: int = 1, *, taken: bool = False) -> Steps[list[tuple[str, str]]]:
-        """The names and times of a run's unread signals, oldest first, up to `most` of each name. `taken` includes all others."""
+    def first_signals(self, key: RunKey, most: Mapping[str, int]) -> Steps[list[tuple[str, str]]]:
+        """The names and times of a run's unread signals, oldest first. Of each name in `most`, it may leave out all after that many."""
+
+    def has_signals(self, key: RunKey) -> Steps[bool]:
+        """Whether a run has any signal, taken or not."""
 
     def move_signals(self, key: RunKey, successor: str) -> Steps[None]:
         """Gives the signals that a run has not taken to another job, except those whose keys that job already has.

@@ -43,6 +43,7 @@ class Call:
     number, after_turn, turn: as in `Step`. It may store its outcome while it `has_turn`.
     attempts, failed_at: how often its function has failed, and when it first did, on the monotonic clock.
     failure: the error that it is about to raise.
+    must_wait: the store has just shown that its stored wait cannot end yet.
     cancelled: the handler has cancelled it. If it is only `left`, the attempt has ended before it.
     """
 
@@ -65,6 +66,7 @@ class Call:
     attempts: int = 0
     failed_at: float = math.inf
     failure: Failure | None = None
+    must_wait: bool = False
     cancelled: bool = False
     left: bool = False
 

@@ -30,7 +30,7 @@ from rota.sched.model.policy import Policy
 from rota.sched.model.request import new_jobs, stored_text
 from rota.sched.model.steps import RUN_LIMIT, Step, Wait
 from rota.sched.model.submission import Submission
-from rota.sched.store.common.children import Called, Calls, decide_call
+from rota.sched.store.common.children import Called, Calls, begin_calls, decide_call
 from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import DETAILS, WITHOUT_RESULT, call_again, off_path, summary_of
 from rota.workers.steps import stop_children
@@ -43,6 +43,8 @@ lazy from rota.workers.steps.steps import Steps
 _OF_CHILD = Policy(child=True)
 AWAIT_SECONDS = 60.0
 """A failed call checks at least this often whether the jobs that run on have ended."""
+TOGETHER = 500
+"""The most calls that begin in one transaction."""
 
 
 class LostResultError(ResultLost, NoRetry):
@@ -175,6 +177,12 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
     row = steps.row_of(call)._replace(fingerprints=json.dumps(prints))
     its = f"its call {call.name!r}"
     calls = request(Wait(call.name, call.number, [], length, steps.renews), row, room=RUN_LIMIT - steps.bytes)
+    if call.task and length != 0 and len(calls.jobs) == 1 and calls.jobs[0].plain:
+        yield from _begin_together(steps, call, calls)
+    if call.must_wait and call.row and call.row.call_id and call.row.signals == []:
+        _places(call.name, call.row, children, prints, len(prints))
+        ends = deadline(call.row)
+        yield from call.order.park(call, call.row, ends - time.monotonic())
     while True:
         yield from call.order.take_turn(call)
         calls = calls._replace(wait=calls.wait._replace(turn=call.turn, over=time.monotonic() >= ends))
@@ -206,6 +214,30 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
             continue
         ends = min(ends, deadline(done.row))
         yield from call.order.park(call, done.row, ends - time.monotonic())
+
+
+def _begin_together(steps: Steps, call: Call, calls: Calls) -> Work[None]:
+    """Lets the first of the gathered calls that gets its turn begin the others, too. A refusal leaves each to itself."""
+    steps.beginning[call] = calls
+    try:
+        yield from call.order.take_turn(call)
+        waiting = islice(steps.beginning.items(), TOGETHER) if call in steps.beginning else ()
+        group = {each: its for each, its in waiting if not each.cancelled}
+    finally:
+        steps.beginning.pop(call, None)
+    if len(group) < 2:
+        return
+    for each in group:
+        steps.beginning.pop(each, None)
+    run = steps.attempt.run
+    try:
+        rows = yield from steps.keep(call, begin_calls(steps.store, run.key, run.fence, [*group.values()]))
+    except Superseded:
+        raise
+    except UsageError, Refused:
+        return
+    for each, row in zip(group, rows, strict=False):
+        each.row, each.must_wait = row, True
 
 
 def _places(name: str, row: Step, children: Sequence[Submission], prints: Sequence[int], number: int) -> Sequence[int]:

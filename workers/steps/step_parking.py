@@ -39,16 +39,19 @@ class Parking:
 
     reasons: for each, its wait, or the end of the attempt that it asks for.
     due: when each goes on at the latest, on the monotonic clock.
+    earliest: no call is due before this.
     """
 
     def __init__(self, steps: StepState, outcomes: Outcomes) -> None:
         self._attempt, self._steps, self._outcomes = steps.attempt, steps, outcomes
         self.reasons: dict[Call, Step | Halt] = {}
         self.due: dict[Call, float] = {}
+        self.earliest = math.inf
         self._timers: dict[str, Step] = {}
 
     def add(self, call: Call, why: Step | Halt, seconds: float) -> None:
         self.due[call], self.reasons[call], call.has_turn = time.monotonic() + seconds, why, False
+        self.earliest = min(self.earliest, self.due.get(call, math.inf))
 
     def remove(self, call: Call) -> None:
         self.reasons.pop(call, None)

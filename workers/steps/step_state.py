@@ -27,6 +27,7 @@ from rota.workers.steps.journal import Journal, Missed
 from rota.workers.steps.step_failures import Failures, is_passing
 lazy from rota.sched.member.heartbeat import Trust
 lazy from rota.sched.model.attempts import End
+lazy from rota.sched.store.common.children import Calls
 lazy from rota.workers.commits.connection_pools import Pools
 lazy from rota.workers.steps.call import Call
 
@@ -71,6 +72,8 @@ class StepState:
         """The run's steps and bytes of results, and its highest number and turn."""
         self.calls: dict[Call, None] = {}
         """The calls in progress."""
+        self.beginning: dict[Call, Calls] = {}
+        """The new calls of children that wait for their turn, and that may begin in one transaction."""
         self.checkpoints: dict[str, str | None] = {}
         self.cancelled_calls: dict[str, str] = {}
         """The names of the cancelled calls whose children may not have stopped yet, by the ids of these calls."""

@@ -16,7 +16,7 @@ from rota.sched.model.steps import MOST_AWAITED, Step, Wait, check_name
 from rota.sched.store.common.steps import decide
 from rota.workers.attempts.judge_attempt import DETAILS, wait_again
 from rota.workers.steps.call import Call
-lazy from rota.sched.model.approvals import Asking
+lazy from rota.sched.model.approvals import Asking, Request
 lazy from rota.sched.model.policy import Duration
 lazy from rota.sched.store.transaction import Work
 lazy from rota.workers.steps.steps import Steps
@@ -74,6 +74,9 @@ def _wait(steps: Steps, length: Any, what: str, call: Call, asking: Asking | Non
         return call.stored
     duration, attempt, ends = None if length is ... else length_of(length, what), steps.attempt, math.inf
     wait = Wait(call.name, call.number, list(call.signals or ()), duration, steps.renews, after_turn=call.after_turn)
+    if call.must_wait and (row := call.stored) and row.signals == wait.signals and _asks_the_same(row, asking):
+        ends = deadline(row)
+        yield from call.order.park(call, row, ends - time.monotonic())
     while True:
         yield from call.order.take_turn(call)
         wait = wait._replace(turn=call.turn, over=time.monotonic() >= ends)
@@ -83,6 +86,14 @@ def _wait(steps: Steps, length: Any, what: str, call: Call, asking: Asking | Non
             return step
         ends = min(ends, deadline(step))
         yield from call.order.park(call, step, ends - time.monotonic())
+
+
+def _asks_the_same(row: Step, asking: Asking | None) -> bool:
+    """Whether a stored wait has the open request of this resume, which a deploy may have changed."""
+    if not (asking and row.checkpoint):
+        return not asking
+    request = Request.of(row.checkpoint).asking(asking.calls)
+    return bool(request.unanswered) and request.checkpoint == row.checkpoint
 
 
 def length_of(length: Any, what: str) -> float:

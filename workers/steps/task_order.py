@@ -106,6 +106,7 @@ class TaskOrder:
         self.open.pop(call, None)
         self.unbegun.pop(call, None)
         self._waits.open.pop(call, None)
+        self._waits.at_work.discard(call)
         self._replay.remove(call)
         if work := self._works.pop(call, None):
             call.cancelled, why = True, self.parking.reasons.get(call)
@@ -140,6 +141,7 @@ class TaskOrder:
         if not call.cancelled:
             self._leave_line(call)
             self.parking.add(call, why, seconds)
+            self._waits.at_work.discard(call)
         yield self._gate(call)
 
     async def _gate(self, call: Call) -> None:
@@ -218,6 +220,7 @@ class TaskOrder:
     def _begin(self, calls: list[Call]) -> bool:
         for call in calls:
             if call in self.unbegun:
+                self._waits.note_work(call)
                 work, variables = self.unbegun.pop(call)
                 task = asyncio.Task(self._work(call, work), loop=self._loop, context=variables)
                 self._works[call] = self.running[call] = task
@@ -240,6 +243,7 @@ class TaskOrder:
 
     def unpark(self, call: Call) -> None:
         self.parking.remove(call)
+        self._waits.note_work(call)
         self._gates.pop(call).set_result(None)
 
     def _give_turn(self) -> bool:

@@ -6,7 +6,7 @@ A scheduler locks the parent's run before it closes an edge of a call (`lock_wai
 under the same lock before it sleeps. So it either sees that the call is over, or the scheduler wakes it.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from rota.sched.base.durations import rfc3339
@@ -24,6 +24,8 @@ from rota.sched.store.views import Filter, Row, RowKind
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.model.steps import Step, Wait
 lazy from rota.sched.store.protocol import Store
+
+_ENDS: tuple[tuple[RowKind, str], ...] = ("history", "ended_at"), ("dead", "died_at")
 
 
 class Calls(NamedTuple):
@@ -73,7 +75,7 @@ def decide_call(store: Store, key: RunKey, fence: int, calls: Calls) -> Steps[Ca
     if stored is None:
         if (yield from store.is_stopped(key)):  # the store ends the run as soon as it sleeps
             return Called(row)
-        row = row._replace(call_id=(yield from _start(store, key, calls.jobs)))
+        row = row._replace(call_id=(yield from _start(store, key, [calls.jobs]))[0])
     row, call_id, late = row._replace(signals=[]), str(row.call_id), wait.over or row.is_over(now)
     found = None
     if late or not ((stored is None and calls.jobs) or (yield from store.still_open([call_id]))):
@@ -99,6 +101,22 @@ def decide_call(store: Store, key: RunKey, fence: int, calls: Calls) -> Steps[Ca
     return Called(row)
 
 
+@transaction(pinned=True)
+def begin_calls(store: Store, key: RunKey, fence: int, calls: Sequence[Calls]) -> Steps[list[Step] | None]:
+    """Begins new calls that have to wait, as `decide_call` would. Returns their rows, or none if the run is stopped."""
+    if (now := (yield from store.lock_attempt(key, fence))) is None:
+        return None
+    if (yield from store.is_stopped(key)):
+        return []
+    ids = yield from _start(store, key, [each.jobs for each in calls])
+    rows = [
+        each.row._replace(begun_at=now, call_id=call_id, signals=[]).waiting(now, each.wait.seconds)
+        for each, call_id in zip(calls, ids, strict=True)
+    ]
+    yield from store.add_waits(key, rows)
+    return rows
+
+
 def _failure(store: Store, call: Called, calls: Calls, failed: Sequence[tuple[int, str, str]]) -> Steps[Called | None]:
     """Holds back the failures of children while a job below them can work. None if the call can return."""
     left = (yield from left_of(store, str(call.row.call_id))) if failed and not calls.stopped else {}
@@ -112,9 +130,10 @@ def _failure(store: Store, call: Called, calls: Calls, failed: Sequence[tuple[in
     return call._replace(failure=failed[0][::2]) if failed and not calls.every else None
 
 
-def _start(store: Store, parent: RunKey, jobs: Sequence[NewJob]) -> Steps[str]:
-    """Stores the children with their edges. Returns the id of the call."""
-    call_id = new_job_id()
+def _start(store: Store, parent: RunKey, calls: Sequence[Sequence[NewJob]]) -> Steps[list[str]]:
+    """Stores the children of some calls, with their edges. Returns the ids of the calls."""
+    ids, jobs = [new_job_id() for _ in calls], [job for each in calls for job in each]
+    places = [(call_id, n) for call_id, each in zip(ids, calls, strict=True) for n in range(len(each))]
     refs = (yield from all_or_none(submit_jobs(store, jobs)).steps()) if jobs else []
     known = sorted({ref.id for ref in refs if ref.duplicate})
     for job_id in (yield from store.unfit(known)) if known else ():
@@ -122,16 +141,16 @@ def _start(store: Store, parent: RunKey, jobs: Sequence[NewJob]) -> Steps[str]:
             f"a child's job key belongs to job {job_id}, which is a schedule or has no history left: use another one"
         )
     edges = (
-        Edge(call_id, n, ref.id, True, not ref.duplicate, not (ref.duplicate or jobs[n].needs))
-        for n, ref in enumerate(refs)
+        Edge(*place, ref.id, True, not ref.duplicate, not (ref.duplicate or job.needs))
+        for place, ref, job in zip(places, refs, jobs, strict=True)
     )
     yield from store.add_edges(list(edges))
     yield from store.clear_expiry(parent)  # or else the parent could leave its children behind
     yield from _pause_with(store, parent, [ref.id for ref in refs if not ref.duplicate])
     if not all(job.plain for job in jobs):
         new = [each for job in jobs for each in job.family]
-        yield from _refuse_waiting_for_itself(store, parent.job_id, call_id, new, known)
-    return call_id
+        yield from _refuse_waiting_for_itself(store, parent.job_id, ids, new, known)
+    return ids
 
 
 def _pause_with(store: Store, parent: RunKey, children: Sequence[str]) -> Steps[None]:
@@ -145,7 +164,7 @@ def _pause_with(store: Store, parent: RunKey, children: Sequence[str]) -> Steps[
 
 
 def _refuse_waiting_for_itself(
-    store: Store, parent: str, call_id: str, new: Sequence[NewJob], known: Sequence[str]
+    store: Store, parent: str, ids: Sequence[str], new: Sequence[NewJob], known: Sequence[str]
 ) -> Steps[None]:
     """known: the children that have existed before the call."""
     waiting, level = {parent}, {parent}
@@ -154,7 +173,7 @@ def _refuse_waiting_for_itself(
         level = {call.run.job_id for call in (yield from store.callers(sorted(waiters))) if call.open} - waiting
         waiting |= waiters | level
     replacing = {*(yield from store.replacements(waiting)).values()} & {job.id for job in new}
-    if call_id in waiting or replacing:
+    if waiting.intersection(ids) or replacing:
         raise Refused(
             "the call would wait for itself, because a child needs this job or one that waits for it, or has the job key of such a job: "
             "give the child another job key, or submit it with ctx.follow"
@@ -197,17 +216,20 @@ def _outcomes(store: Store, row: Step, calls: Calls, *, late: bool) -> Steps[lis
 
 @transaction(reads=True)
 def news_for_waits(
-    store: Store, key: RunKey, most: int, ids: Sequence[str]
+    store: Store, key: RunKey, most: Mapping[str, int], ids: Sequence[str]
 ) -> Steps[tuple[str, list[tuple[str, str]], dict[str, str]]]:
     """The store's time, a run's `first_signals`, and for each of the calls `ids` that is over, the end of its last child."""
-    found = {}
-    for call_id in sorted({*ids} - {*((yield from store.still_open(ids)) if ids else ())}):
-        states = yield from store.member_states(call_id, MOST_CHILDREN)
-        children = [job_id for _, some in states.values() for job_id in some]
-        times = [row["ended_at"] for row in (yield from rows_of(store, "history", children))]
-        times += [row["died_at"] for row in (yield from rows_of(store, "dead", children))]
-        found[call_id] = max(times, default="")
-    signals = yield from store.first_signals(key, most)
+    found = dict.fromkeys({*ids} - {*((yield from store.still_open(ids)) if ids else ())}, "")
+    if found:
+        states = yield from store.states_of_all(sorted(found), len(found) * MOST_CHILDREN)
+        children, ends = [job_id for _, some in states.values() for job_id in some], dict[str, str]()
+        for kind, column in _ENDS:
+            for row in (yield from rows_of(store, kind, children)):
+                ends[row["job_id"]] = max(ends.get(row["job_id"], ""), row[column])
+        for edge in (yield from store.edges_to(sorted(ends))) if ends else ():
+            if edge.waiter in found:
+                found[edge.waiter] = max(found[edge.waiter], ends[edge.member])
+    signals = (yield from store.first_signals(key, most)) if most else []
     return rfc3339((yield from store.clock())), signals, found
 
 

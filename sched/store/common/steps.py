@@ -129,7 +129,7 @@ def with_signals(
         successors = []  # of runs that have just ended. One that still runs is replaced
         for n in takers:
             key, job = jobs[n]
-            if (yield from store.first_signals(key, taken=True)) and (yield from store.lock_key(job)) == key.job_id:
+            if (yield from store.has_signals(key)) and (yield from store.lock_key(job)) == key.job_id:
                 successors.append(n)
                 if job.on_conflict == "replace" and (yield from store.has_taken_signals(key.job_id)):
                     yield from store.note_replaced(key.job_id, job.id)  # only the job itself may give these up

@@ -15,7 +15,6 @@ from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
 from rota.sched.model.policy import policy
 from rota.sched.model.steps import NewSignal, Step, Wait, call_name
 from rota.sched.store.common import steps as _common
-from rota.sched.store.common.children import news_for_waits
 from rota.sched.store.common.submit import all_or_none, submit_jobs
 from rota.sched.timing.schedule import every
 lazy from rota.sched.store.conformance.testbed import House
@@ -80,8 +79,8 @@ class _Flow:
         return sorted(found, key=lambda step: step.number)
 
     def unread(self) -> list[str]:
-        _, signals, _ = self.house.run(news_for_waits(self.store, self.run.key, 1, []))
-        return sorted(name for name, _ in signals)
+        _, signals, _ = self.house.run(_common.shown(self.store, self.id, [self.run.key.scheduled_for]))
+        return sorted({each["signal_name"] for each in signals if each["taken_by"] is None})
 
     def redrive(self, from_step: str | None = None) -> DeadResult:
         how = Redrive("ann@here", from_step=from_step, still_wanted=from_step is not None)

@@ -14,6 +14,7 @@ from rota.sched.model.steps import (
     EARLIER,
     KEPT_KEYS,
     MOST_SIGNALS,
+    RECOUNT,
     SHOWN,
     SHOWN_BYTES,
     NewSignal,
@@ -24,7 +25,7 @@ from rota.sched.model.steps import (
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, MOST_KEYS, in_portions
 from rota.sched.store.sql.on_conflict import replacements
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Query, Steps, first_value, transaction
 from rota.sched.store.views import SIGNAL_COLUMNS, STEP_COLUMNS, Row
 lazy from rota.sched.model.attempts import End
 lazy from rota.sched.model.run import Run
@@ -49,9 +50,17 @@ def _sent_to(key: RunKey) -> tuple[sa.ColumnElement[bool], ...]:
     return _g.job_id == key.job_id, sa.func.coalesce(_g.scheduled_for, key.scheduled_for) == key.scheduled_for
 
 
-def _open_signals(key: RunKey, names: Sequence[str]) -> sa.Select[Any]:
-    waiting = sa.select(t.signal).where(*_sent_to(key), _g.taken_by.is_(None), _g.signal_name.in_(names))
-    return waiting.order_by(_g.sent_at, _g.signal_key).limit(1)
+def _oldest(key: RunKey, most: Mapping[str, int]) -> Steps[list[Any]]:
+    """The rows of `first_signals`. The index has their order only within one name."""
+    unread = sa.select(_g.sent_at, _g.signal_key, _g.signal_name).where(*_sent_to(key), _g.taken_by.is_(None))
+    if len(most) > 1:  # usually there are few, and one statement finds them all
+        total = sum(most.values())
+        if len(rows := (yield Query(unread.where(_g.signal_name.in_(most)).limit(total + 1)))) <= total:
+            return sorted(rows)
+    rows = []
+    for name, n in most.items():
+        rows += yield Query(unread.where(_g.signal_name == name).order_by(_g.sent_at, _g.signal_key).limit(n))
+    return sorted(rows)
 
 
 def _step(row: Any) -> Step:
@@ -59,9 +68,9 @@ def _step(row: Any) -> Step:
     return step._replace(signals=row.signals and json.loads(row.signals))
 
 
-def _insert(key: RunKey, step: Step) -> Query:
-    own = {"signals": t.json_text(step.signals), "checked_at": step.begun_at}
-    return Query(sa.insert(t.step), [{**key._asdict(), **step._asdict(), **own}])
+def add_waits(key: RunKey, steps: Sequence[Step]) -> Steps[None]:
+    own = ({**step._asdict(), "signals": t.json_text(step.signals), "checked_at": step.begun_at} for step in steps)
+    yield Query(sa.insert(t.step), [key._asdict() | each for each in own])
 
 
 def keep_step(end: End, now: str) -> Steps[bool]:
@@ -69,7 +78,7 @@ def keep_step(end: End, now: str) -> Steps[bool]:
     if (yield from steps_of(end.key, str(end.reason))):
         return False
     step = Step(str(end.reason), end.number, shifted(now, -end.seconds), now, end.result)
-    yield _insert(end.key, step._replace(turn=end.turn, after_turn=end.after_turn))
+    yield from add_waits(end.key, [step._replace(turn=end.turn, after_turn=end.after_turn)])
     return True
 
 
@@ -79,7 +88,7 @@ def fallen_asleep(run: Run, end: End, now: str) -> Steps[Run]:
     endless = False
     for wait in map(_step, (yield Query(sa.select(t.step).where(t.of_run(t.step, run.key), _s.ended_at.is_(None))))):
         if wait.step_name in names:
-            signalled = wait.signals and (yield Query(_open_signals(run.key, wait.signals)))
+            signalled = wait.signals and (yield from _oldest(run.key, dict.fromkeys(wait.signals, 1)))
             over = wait.call_id and (yield Query(_CALLS_THAT_ARE_OVER.where(_s.call_id == wait.call_id)))
             times += filter(None, [now if signalled or over else wait.until])
             endless |= wait.waits_for is not None
@@ -134,7 +143,7 @@ def write_wait(key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
             sa.update(t.run).where(t.of_run(t.run, key)).values(attempt=1, losses=0, expires_at=None, due_at=due)
         )
     yield Query(sa.delete(t.step).where(t.of_run(t.step, key), _s.step_name == step.step_name))
-    yield _insert(key, step)
+    yield from add_waits(key, [step])
 
 
 def calls_of(parents: Sequence[str]) -> Steps[list[ChildCall]]:
@@ -159,11 +168,12 @@ def clear_expiry(key: RunKey) -> Steps[None]:
     yield Query(sa.update(t.run).where(t.of_run(t.run, key)).values(expires_at=None))
 
 
-def first_signals(key: RunKey, most: int = 1, *, taken: bool = False) -> Steps[list[tuple[str, str]]]:
-    n = sa.func.row_number().over(partition_by=_g.signal_name, order_by=(_g.sent_at, _g.signal_key)).label("n")
-    sent = sa.select(_g.signal_name, _g.sent_at, _g.signal_key, n).where(*_sent_to(key))
-    g = (sent if taken else sent.where(_g.taken_by.is_(None))).subquery().c
-    return list((yield Query(sa.select(g.signal_name, g.sent_at).where(g.n <= most).order_by(g.sent_at, g.signal_key))))
+def first_signals(key: RunKey, most: Mapping[str, int]) -> Steps[list[tuple[str, str]]]:
+    return [(row.signal_name, row.sent_at) for row in (yield from _oldest(key, most))]
+
+
+def has_signals(key: RunKey) -> Steps[bool]:
+    return bool((yield Query(sa.select(_g.job_id).where(*_sent_to(key)).limit(1))))
 
 
 def move_signals(key: RunKey, successor: str) -> Steps[None]:
@@ -177,12 +187,12 @@ def move_signals(key: RunKey, successor: str) -> Steps[None]:
 
 
 def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
-    in_time = [_g.sent_at <= wait.until] if wait.until else []
-    for row in (yield Query(_open_signals(key, wait.signals or []).where(*in_time))):
-        taken = sa.update(t.signal).where(_g.job_id == key.job_id, _g.signal_key == row.signal_key)
-        yield Query(taken.values(taken_by=wait.step_name))
-        return row.signal_name, row.value
-    return None
+    rows = yield from _oldest(key, dict.fromkeys(wait.signals or (), 1))
+    if not rows or (wait.until and rows[0].sent_at > wait.until):
+        return None
+    own = _g.job_id == key.job_id, _g.signal_key == rows[0].signal_key
+    yield Query(sa.update(t.signal).where(*own).values(taken_by=wait.step_name))
+    return rows[0].signal_name, (yield from first_value(sa.select(_g.value).where(*own)))
 
 
 def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdict]:
@@ -202,7 +212,10 @@ def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) ->
         return "ended" if runs or tick is None else "unknown"
     if (yield from replacements([job_id])):
         return "ended"
-    if (yield Query(sa.select(sa.func.count()).where(_g.job_id == job_id)))[0][0] >= MOST_SIGNALS:
+    latest = sa.select(_g.number).where(_g.job_id == job_id).order_by(_g.sent_at.desc(), _g.number.desc()).limit(1)
+    if (earlier := (yield from first_value(latest)) or 0) % RECOUNT == 0:
+        earlier = yield from first_value(sa.select(sa.func.count()).where(_g.job_id == job_id))
+    if earlier >= MOST_SIGNALS:
         return "full"
     now = yield from store.now()
     new: dict[str, Any] = {
@@ -210,6 +223,7 @@ def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) ->
         "value": signal.value,
         "signal_key": signal.key,
         "sent_by": signal.by,
+        "number": earlier + 1,
     }
     new |= {"start": signal.start, "follows": signal.start is not None, "founder": signal.founder}
     yield Query(

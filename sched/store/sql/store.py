@@ -379,6 +379,8 @@ class SqlStore(Base):
     callers = static(lambda: steps.callers)
     wake_callers = method(lambda: steps.wake_callers)
     first_signals = static(lambda: steps.first_signals)
+    add_waits = static(lambda: steps.add_waits)
+    has_signals = static(lambda: steps.has_signals)
     move_signals = static(lambda: steps.move_signals)
     take_signal = static(lambda: steps.take_signal)
     add_signal = method(lambda: steps.add_signal)

@@ -302,9 +302,11 @@ signal = _table(
     "signal",
     "job_id signal_key",
     "signal_name value sent_at sent_by checked_at",
-    "scheduled_for taken_by start follows founder",
+    "scheduled_for taken_by start follows founder number",
     sa.Index("rota_signal_checked", "checked_at"),
     sa.Index("rota_signal_unread", "follows", "taken_by", "job_id"),
+    sa.Index("rota_signal_latest", "job_id", "sent_at", "number"),
+    sa.Index("rota_signal_next", "job_id", "taken_by", "signal_name", "sent_at", "signal_key"),
 )
 stream = _table(
     "stream",

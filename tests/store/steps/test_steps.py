@@ -396,6 +396,7 @@ def test_the_limits_in_sql_are_those_in_python(shop):
         "select string_agg(prosrc, ' ') from pg_proc where proname in ('signal', 'store_signal')"
     )
     assert f">= {rules.MOST_SIGNALS} then" in source
+    assert f"% {rules.RECOUNT} = 0" in source
     assert f"> {rules.VALUE_LIMIT} then" in source
 
 

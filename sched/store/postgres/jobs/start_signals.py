@@ -35,7 +35,7 @@ MOVE = f"""
 update rota.signal g set job_id = %(to)s, founder = %(founders)s where job_id = %(id)s and {_UNREAD} and sent_at > %(after)s
   and (select true from rota.signal o where o.job_id = %(to)s and o.key = g.key) is null
 """
-TAKEN = "select bool_or(taken_by is not null) from rota.signal where job_id = %s and start is not null"
+TAKEN = "select taken_by is not null from rota.signal where job_id = %s and start is not null order by taken_by limit 1"
 LEAVE = f"update rota.signal g set follows = false where job_id = %(id)s and {_UNREAD}"
 # The lock makes a run that is just going to sleep see the signals, or else be asleep already.
 LOCK_RUN = "select from rota.run where job_id = %(to)s for no key update"

@@ -128,15 +128,22 @@ values (%(id)s, %(tick)s, {", ".join(f"%({name})s" for name in Step._fields)})
 on conflict (job_id, scheduled_for, step_name) do update
 set {", ".join(f"{name} = excluded.{name}" for name in Step._fields[1:])}
 """
+ADD_WAITS = f"""
+insert into rota.step (job_id, scheduled_for, {", ".join(Step._fields)})
+select %(id)s::uuid, %(tick)s::timestamptz, {", ".join(Step._fields)} from jsonb_populate_recordset(null::rota.step, %(rows)s)
+"""
 CLEAR_EXPIRY = f"update rota.run set expires_at = null where {_OF_RUN}"
 _UNREAD = _OPEN_SIGNAL.format("%(id)s", "%(tick)s")
 _SENT_TO = "g.job_id = %(id)s and coalesce(g.scheduled_for = %(tick)s, true)"
+# Only the index `signal_next` has this order, so the planner takes it whatever its statistics say.
+_OLDEST = f"""lateral (
+  select signal_name, sent_at, key from rota.signal g where {_UNREAD} and signal_name = x.name
+  order by taken_by, signal_name, sent_at, key limit {{}}) g"""
 FIRST_SIGNALS = f"""
-select signal_name, {tick("g.sent_at")} from (
-  select signal_name, sent_at, key, row_number() over (partition by signal_name order by sent_at, key) as n
-  from rota.signal g where {_SENT_TO} and (taken_by is null or %(taken)s)) g
-where n <= %(most)s order by g.sent_at, key
+select signal_name, {tick("g.sent_at")} from unnest(%(names)s::text[], %(most)s::int[]) x(name, most), {_OLDEST.format("x.most")}
+order by g.sent_at, key
 """
+HAS_SIGNALS = f"select true from rota.signal g where {_SENT_TO} limit 1"
 MOVE_SIGNALS = f"""
 with copied as (
   insert into rota.signal (job_id, key, signal_name, value, sent_at, sent_by, taken_by)
@@ -148,8 +155,8 @@ where {_UNREAD} and not exists (select from rota.signal o where o.job_id = %(to)
 """
 TAKE_SIGNAL = f"""
 update rota.signal set taken_by = %(step_name)s where job_id = %(id)s and key = (
-  select key from rota.signal g where {_UNREAD} and signal_name = any(%(signals)s) and (sent_at <= %(until)s) is not false
-  order by sent_at, key limit 1)
+  select key from unnest(%(signals)s::text[]) x(name), {_OLDEST.format(1)}
+  where (sent_at <= %(until)s) is not false order by sent_at, key limit 1)
 returning signal_name, value::text, json_order
 """
 REQUESTS_OF = f"""
@@ -246,6 +253,10 @@ def write_wait(key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
     yield Query(WRITE_WAIT, {**_run(key), **step._asdict(), "ended": ended, "renews": renews})
 
 
+def add_waits(key: RunKey, steps: Sequence[Step]) -> Steps[None]:
+    yield Query(ADD_WAITS, {**_run(key), "rows": Jsonb([step._asdict() for step in steps])})
+
+
 def calls_of(parents: Sequence[str]) -> Steps[list[ChildCall]]:
     return _calls(CALLS_OF, parents)
 
@@ -267,8 +278,12 @@ def clear_expiry(key: RunKey) -> Steps[None]:
     yield Query(CLEAR_EXPIRY, _run(key))
 
 
-def first_signals(key: RunKey, most: int = 1, *, taken: bool = False) -> Steps[list[tuple[str, str]]]:
-    return list((yield Query(FIRST_SIGNALS, {**_run(key), "most": most, "taken": taken})))
+def first_signals(key: RunKey, most: Mapping[str, int]) -> Steps[list[tuple[str, str]]]:
+    return list((yield Query(FIRST_SIGNALS, {**_run(key), "names": [*most], "most": [*most.values()]})))
+
+
+def has_signals(key: RunKey) -> Steps[bool]:
+    return bool((yield Query(HAS_SIGNALS, _run(key))))
 
 
 def move_signals(key: RunKey, successor: str) -> Steps[None]:
