@@ -59,6 +59,8 @@ select exists(select from rota.run) or exists(select from generate_series(0, 63)
   select from rota.job j where j.part = n::smallint and j.queue = q.name and j.schedule is null and not j.paused
     and j.next_run_at <= now() order by j.next_run_at limit 1) d)
 """
+COMMIT_DELAY = "BENCH_COMMIT_DELAY"
+"""The variable that holds --commit-ms, in microseconds. Child processes inherit it."""
 LIBRARIES = ("psycopg", "pika", "sqlalchemy")
 
 
@@ -85,6 +87,7 @@ def parse(doc: str | None, **sizes: Size) -> argparse.Namespace:
     parser.add_argument(
         "--quick", action="store_true", help="use tiny sizes, to check that it works; the figures mean nothing"
     )
+    add_commit_option(parser)
     for name, size in sizes.items():
         if isinstance(size.full, bool):
             parser.add_argument(f"--{name}", action="store_true", help=size.help)
@@ -93,11 +96,25 @@ def parse(doc: str | None, **sizes: Size) -> argparse.Namespace:
         kind = _numbers if isinstance(size.full, tuple) else type(size.full)
         parser.add_argument(f"--{name.replace('_', '-')}", type=kind, help=text)
     options = parser.parse_args()
+    os.environ[COMMIT_DELAY] = str(round(options.commit_ms * 1000))
     exit_on_sigterm()
     for name, size in sizes.items():
         if getattr(options, name) is None:
             setattr(options, name, size.quick if options.quick else size.short if options.short else size.full)
     return options
+
+
+def add_commit_option(parser: argparse.ArgumentParser) -> None:
+    """Add --commit-ms."""
+    text = "let each commit in Postgres wait this much longer, as on a network disk: 0 (the default) to 100"
+    parser.add_argument("--commit-ms", type=_commit_ms, default=0.0, metavar="MS", help=text)
+
+
+def _commit_ms(text: str) -> float:
+    with suppress(ValueError):
+        if 0 <= float(text) <= 100:
+            return float(text)
+    raise argparse.ArgumentTypeError(f"{text!r} is not a delay that Postgres allows: use 0 to 100 milliseconds")
 
 
 def _numbers(text: str) -> tuple[int, ...]:
@@ -290,10 +307,24 @@ def new_urls(server: str | None = None, name: str = NAME) -> Iterator[tuple[str,
             url := create_database(server, name)
         ) as db:  # the server's role is named like Rota's schema
             db.execute(sql.SQL("alter database {} set search_path = public").format(sql.Identifier(name)))
+            _delay_commits(db, name)
         yield url, management.create_vhost(name)
     finally:
         drop_database(server, name)
         management.delete_vhost(name)
+
+
+def _delay_commits(db: psycopg.Connection, name: str) -> None:
+    """Apply --commit-ms to a database. Postgres sleeps before each flush of its log, so concurrent commits share one wait."""
+    if not (delay := int(os.environ.get(COMMIT_DELAY, "0"))):
+        return
+    if db.execute("show fsync").fetchone() != ("on",):
+        raise SystemExit(
+            "bench: --commit-ms has no effect on a Postgres with fsync off: use the server of `make bench`"
+        )
+    # With the default of commit_siblings, Postgres waits only while five other transactions are open.
+    for setting in (sql.SQL("commit_delay = {}").format(delay), sql.SQL("commit_siblings = 0")):
+        db.execute(sql.SQL("alter database {} set {}").format(sql.Identifier(name), setting))
 
 
 def _management() -> Management:
