@@ -6,10 +6,13 @@ one, as with submits. Jobs for later are inserted in large pieces, each sorted l
 ten million jobs would read and write that index again and again. Due jobs are not sorted.
 """
 
+import os
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, date, datetime, time, timedelta
+from functools import partial
 
-lazy import psycopg
+import psycopg
 
 QUEUES = 4
 """Number of queues for the jobs."""
@@ -30,9 +33,9 @@ from (select {_ID} as id, n, clock_timestamp() + make_interval(secs => %(soonest
 _FAR_AHEAD = """
 insert into rota.job (id, part, queue, next_run_at, scheduled_for, handler, args, created_at)
 select encode(prefix || int8send(n), 'hex')::uuid, n & 63, 'q' || (n >> 6 & 3), due, due, 'noop', '{"a": 1, "b": "hello"}', now()
-from (select int8send((extract(epoch from now()) * 1000)::bigint << 16) as prefix offset 0) p,
-  (select n, now() + interval '744 hours' + n * interval '0.1 s' as due
-   from (select generate_series(%(first)s::bigint, %(last)s) n) g) x
+from (select int8send(((extract(epoch from %(start)s) * 1000)::bigint << 16) + %(writer)s) as prefix offset 0) p,
+  (select n, %(start)s + interval '744 hours' + n * interval '0.1 s' as due
+   from (select generate_series(%(first)s::bigint + %(writer)s, %(last)s, %(writers)s) n) g) x
 """
 _IN_ORDER = " order by 2, 3, 4"
 _ENDED = f"""
@@ -70,14 +73,28 @@ def store(db: psycopg.Connection, jobs: int, *, due: bool, progress: Callable[[s
     db.execute("vacuum analyze rota.job")
 
 
-def store_far_ahead(db: psycopg.Connection, jobs: int, progress: Callable[[str], object]) -> None:
-    """Store one-off jobs that are due in a month or later, ten a second.
+def store_far_ahead(url: str, jobs: int, room: Callable[[], bool], progress: Callable[[str], object]) -> int:
+    """Store one-off jobs that are due in a month or later, ten a second, for as long as there is `room`. Returns their number.
 
-    Their ids and times ascend, so they are appended to both indexes. That is several times as fast as `store`.
+    Each core writes the jobs of its own partitions, whose ids and times ascend, so they are appended to both indexes. Building
+    the indexes afterwards would gain nothing, because each of the partial ones would read the whole table.
     """
-    for first, last in _pieces(jobs):
-        db.execute(_FAR_AHEAD, {"first": first, "last": last})
-        progress(f"{last:,} of {jobs:,} jobs stored")
+    writers = 2 ** min(3, (os.cpu_count() or 1).bit_length() - 1)  # divides the number of partitions
+    start, stored = datetime.now(UTC), 0
+
+    def write(first: int, last: int, writer: int) -> None:
+        with psycopg.connect(url) as db:
+            db.execute(_FAR_AHEAD, {"start": start, "first": first, "last": last, "writer": writer, "writers": writers})
+
+    with ThreadPoolExecutor(writers) as threads:
+        for first, last in _pieces(jobs):
+            if not room():
+                progress(f"the disk is nearly full: stopping at {stored:,} of {jobs:,} jobs")
+                break
+            list(threads.map(partial(write, first, last), range(writers)))
+            stored = last
+            progress(f"{last:,} of {jobs:,} jobs stored")
+    return stored
 
 
 def feed(db: psycopg.Connection, jobs: int) -> None:

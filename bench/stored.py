@@ -11,12 +11,17 @@ With the most jobs stored, and again with none, a scheduler and a worker then ru
 
     make bench BENCH=stored
     make bench BENCH="stored --large"      also with a hundred million jobs: about 30 GB
+    make bench BENCH="stored --short --large"    the same, and sooner
+
+Beyond a million, jobs are appended in order by all cores. The fill stops early if the disk has less than 12 GB left.
 """
 
+import shutil
 import time
 from contextlib import closing
 from typing import Any
 lazy import argparse
+lazy from pathlib import Path
 
 from common import Bench, Report, Size, live_work, open_bench, own_postgres, parse
 from rota.sched.scheduler.claims import Pacer
@@ -25,6 +30,10 @@ from rota.sched.store.values import NewMember
 from statements import Counted, Statements
 from stock import store, store_far_ahead
 
+RANDOM = 1_000_000
+"""Up to this size, the jobs are due at random times, which is slower to store."""
+RESERVE = 12 * 10**9
+"""Bytes of the disk that stay free, for 8 GB of write-ahead log and the rest of the benchmark."""
 DEPTH = "select level from bt_metap(%s)"
 INDEXES = ("job_due", "job_pkey")
 SIZE = "select pg_total_relation_size('rota.job') / 1e6"
@@ -126,27 +135,30 @@ def main() -> None:
         options.stored = (*options.stored, 100_000_000)
     with own_postgres(max_wal_size="8GB", checkpoint_timeout="1h") as server, open_bench(server.url) as bench:
         report = Report("stored", options, server.url)
-        statements = Statements(bench.db)
         bench.db.execute("create extension if not exists pageinspect")
         with closing(Claims(bench, options.batch)) as claims:
-            series(report, options, bench, statements, claims)
+            series(report, options, bench, claims, server.data)
     report.show()
 
 
-def series(report: Report, options: argparse.Namespace, bench: Bench, statements: Statements, claims: Claims) -> None:
-    """Measure with more and more jobs stored for later, then with more and more due jobs."""
+def series(report: Report, options: argparse.Namespace, bench: Bench, claims: Claims, data: Path) -> None:
+    """Measure with more and more jobs stored for later, then with more and more due jobs. `data` is Postgres's folder."""
+    statements = Statements(bench.db)
     first: dict[str, Any] = {}
     before = 0
-    for stored in sorted(options.stored):
-        if stored > 10_000_000:
-            store_far_ahead(bench.db, stored - before, report.log)
+    for wanted in sorted(options.stored):
+        begun, more = time.monotonic(), wanted - before
+        if wanted > RANDOM:
+            more = store_far_ahead(bench.store, more, lambda: shutil.disk_usage(data).free > RESERVE, report.log)
         else:
-            store(bench.db, stored - before, due=False, progress=report.log)
-        before = stored
+            store(bench.db, more, due=False, progress=report.log)
+        before, fill = before + more, round(time.monotonic() - begun, 1)
         store(bench.db, options.claim, due=True)
         found = measure(bench, statements, claims, options.claim)
         first = first or found
-        report.add("jobs stored for later", stored=stored, **found, **ratios(found, first))
+        report.add("jobs stored for later", stored=before, **found, **ratios(found, first), fill_s=fill)
+        if before < wanted:
+            break
     claims.leave()
     for stored in (before, 0):
         report.add("lateness", stored=stored, **lateness(bench, options.seconds))
