@@ -3,6 +3,7 @@
     make bench                    short sizes, about an hour on two cores
     make bench BENCH=--quick      tiny sizes, to check that everything works
     make bench BENCH=--full       full sizes, which take much longer
+    make bench BENCH="--commit-ms 2"    each commit in Postgres takes 2 ms longer
 
 If a benchmark fails or takes too long, the others still run, and the exit status is 1.
 """
@@ -16,7 +17,7 @@ import sys
 import tempfile
 from contextlib import suppress
 
-from common import ROOT, end, exit_on_sigterm, show
+from common import ROOT, add_commit_option, end, exit_on_sigterm, show
 
 BENCHES = (
     "pipeline",
@@ -46,6 +47,7 @@ BENCHES = (
     "together",
     "shards",
     "peers",
+    "herd",
 )
 MINUTES = 30.0
 """Time limit for each benchmark."""
@@ -77,11 +79,12 @@ def main() -> int:
     sizes = parser.add_mutually_exclusive_group()
     sizes.add_argument("--quick", action="store_const", const=["--quick"], dest="size", default=["--short"])
     sizes.add_argument("--full", action="store_const", const=[], dest="size")
+    add_commit_option(parser)
     options = parser.parse_args()
     exit_on_sigterm()
     rows, failed = [], []
     for name in BENCHES:
-        figures, why = run(name, options.size)
+        figures, why = run(name, [*options.size, f"--commit-ms={options.commit_ms}"])
         rows += figures
         if why:
             failed.append(why)

@@ -1,8 +1,9 @@
-"""Compare Rota with Celery, Dramatiq, Taskiq, Procrastinate and PgQueuer, with the same jobs and equal guarantees.
+"""Compare Rota with Celery, Dramatiq, Taskiq, Procrastinate, PgQueuer and Awa, with the same jobs and equal guarantees.
 
 The floor, Rota and the peers run in turns on the same servers. The peers are installed into .rota/peers in the versions of
 bench/requirements-peers.txt. bench/peers/ has one module for each system, with its settings. With Celery, its tasks also run on Rota.
-With PgQueuer, Rota also runs on Postgres alone.
+With PgQueuer or Awa, Rota also runs on Postgres alone. The handlers of Taskiq, Procrastinate, PgQueuer and Awa are async. Rota's are
+async with `--handlers async`.
 
     enqueue              the system's fastest producer fills the queue, and no worker runs
     single               one producer submits one job at a time and waits until it is stored, and no worker runs
@@ -17,11 +18,12 @@ With PgQueuer, Rota also runs on Postgres alone.
     herd                 all jobs are stored in advance for the same second: the lateness of each start, and the rate from
                          that second to the last start
 
-A job is complete when the system's store says so. For a system without a store, it is when the handler was called.
+A job is complete when the system's store says so. For Awa and systems without a store, it is when the handler was called.
 
     make bench BENCH=peers
     make bench BENCH="peers --peers celery,dramatiq --only drain --rounds 1 --jobs 5000 --herd 2000"
     make bench BENCH="peers --peers pgqueuer --only enqueue,single,insert"
+    make bench BENCH="peers --peers pgqueuer,awa --only end_to_end --handlers async"
 
 Compare only ratios within one run. The last table shows where Rota is ahead, and whether each peer reached its known speed.
 """
@@ -34,7 +36,7 @@ import sys
 import tempfile
 import time
 from array import array
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -88,7 +90,9 @@ PEERS = [
     System("taskiq", 1.0, 2_600 / FLOOR_DRAINED),
     System("procrastinate", 0.25, 435 / FLOOR_DRAINED),
     System("pgqueuer", 5.0, 9_300 / FLOOR_DRAINED),
+    System("awa", 1.0),
 ]
+HANDLERS = common.Size("sync", "sync", "sync", "the kind of Rota's handlers: sync or async")
 MEASURES = ("enqueue", "single", "drain", "naps", "end_to_end", "insert", "senders", "herd")
 SENDERS = ("single", "in_threads", "in_groups")
 COLUMNS = {
@@ -132,6 +136,7 @@ class Setup:
 
     def __init__(self, system: System, store: str, broker: str, folder: Path) -> None:
         self.store = store
+        self.folder = folder
         self._python = OURS / "python" if system.ours else PEERS_PYTHON
         self._system = system
         self._tally = folder / "tally"
@@ -190,15 +195,8 @@ class Setup:
     def wait(self, jobs: int) -> float:
         """Wait until `jobs` jobs are complete, and return the time of the last completion."""
         end = time.monotonic() + common.PATIENCE
-        while self._count() < jobs:
-            ended = [process.args for begun in self._running for process in begun if process.poll() is not None]
-            if ended or time.monotonic() > end:
-                raise SystemExit(
-                    f"bench: {self._system.name} handled only {self._count()} of {jobs} jobs "
-                    + (f"before {ended} exited: " if ended else f"within {common.PATIENCE:.0f} s: ")
-                    + self._log.read_text(errors="replace")[-2000:]
-                )
-            time.sleep(0.1)
+        if not self.until(lambda: self.count() >= jobs, common.PATIENCE):
+            raise self.failure(f"handled only {self.count()} of {jobs} jobs within {common.PATIENCE:.0f} s")
         if not self._settled:
             return self.times()[jobs - 1]
         with psycopg.connect(self.store, autocommit=True) as db:
@@ -209,6 +207,21 @@ class Setup:
                     )
                 time.sleep(0.1)
         return float(row[1])
+
+    def until(self, reached: Callable[[], object], seconds: float) -> bool:
+        """Wait for a condition, and return whether it was met in time. Ends the benchmark if a program of the system exits."""
+        end = time.monotonic() + seconds
+        while not reached():
+            if ended := [process.args for begun in self._running for process in begun if process.poll() is not None]:
+                raise self.failure(f"handled {self.count()} jobs before {ended} exited")
+            if time.monotonic() > end:
+                return False
+            time.sleep(0.1)
+        return True
+
+    def failure(self, what: str) -> SystemExit:
+        """Return an error with the end of the system's log."""
+        return SystemExit(f"bench: {self._system.name} {what}: {self._log.read_text(errors='replace')[-2000:]}")
 
     def memory_mb(self) -> float:
         """Return the memory of the workers with all their child processes. A shared page counts in equal parts."""
@@ -225,7 +238,8 @@ class Setup:
         with psycopg.connect(self.store, autocommit=True) as db:
             db.execute("analyze")
 
-    def _count(self) -> int:
+    def count(self) -> int:
+        """Return the number of jobs that have started."""
         return sum(file.stat().st_size for file in self._tally.iterdir()) // array("d").itemsize
 
     def times(self) -> list[float]:
@@ -413,6 +427,17 @@ def versions(python: Path) -> dict[str, str]:
     return {name: found[name] for name in wanted if name in found}
 
 
+def prepare(options: argparse.Namespace) -> None:
+    """Install the peers, and pass --handlers on to Rota's processes."""
+    if options.handlers not in {"sync", "async"}:
+        raise SystemExit(f"bench: --handlers {options.handlers} is unknown: use sync or async")
+    os.environ["BENCH_HANDLERS"] = options.handlers
+    try:
+        venv.ensure_tools(PEERS_PYTHON.parent.parent, REQUIREMENTS)
+    except Missing as error:
+        raise SystemExit(f"bench: cannot measure the peers: {error}") from None
+
+
 def table(run: Run, systems: Sequence[System]) -> None:
     """Add a row for each system to the report. Ratios are ratios of medians."""
     for name in ("floor", *(system.name for system in systems)):
@@ -439,8 +464,9 @@ def verdict(run: Run, peers: Sequence[System]) -> None:
         run.report.add("Rota compared with each peer", peer=peer.name, **row)
     if row := contests(run, CELERY_ON_ROTA.name, "celery"):
         run.report.add("Celery's tasks on Rota, compared with Celery", **row)
-    if row := contests(run, ROTA_ALONE.name, "pgqueuer"):
-        run.report.add("Rota with Postgres alone, compared with PgQueuer", **row)
+    for name in ("pgqueuer", "awa"):
+        if row := contests(run, ROTA_ALONE.name, name):
+            run.report.add("Rota with Postgres alone, compared with each peer", peer=name, **row)
 
 
 def contests(run: Run, system: str, peer: str) -> dict[str, Any]:
@@ -481,18 +507,16 @@ def main() -> None:
         minutes=common.Size(25.0, 25.0, 25.0, "time limit: no round starts that would end later"),
         peers=common.Size(names, names, names, "peers to measure"),
         pool=common.Size("threads", "threads", "threads", "the pool of Celery's tasks: threads or processes"),
+        handlers=HANDLERS,
         only=common.Size(*(",".join(MEASURES),) * 3, "measurements to run"),
     )
     options.peers = common.chosen("--peers", options.peers, names.split(","))
     options.only = common.chosen("--only", options.only, MEASURES)
     os.environ["BENCH_POOL"] = common.chosen("--pool", options.pool, ("threads", "processes"))[0]
     peers = [peer for peer in PEERS if peer.name in options.peers]
-    rivals = {"celery": CELERY_ON_ROTA, "pgqueuer": ROTA_ALONE}
-    systems = [ROTA, *(rivals[name] for name in options.peers if name in rivals), *peers]
-    try:
-        venv.ensure_tools(PEERS_PYTHON.parent.parent, REQUIREMENTS)
-    except Missing as error:
-        raise SystemExit(f"bench: cannot measure the peers: {error}") from None
+    rivals = {"celery": CELERY_ON_ROTA, "pgqueuer": ROTA_ALONE, "awa": ROTA_ALONE}
+    systems = [ROTA, *dict.fromkeys(rivals[name] for name in options.peers if name in rivals), *peers]
+    prepare(options)
     report = common.Report("peers", options)
     report.rows[0] |= {
         "jobs": {system.name: jobs_of(system, options.jobs) for system in systems},

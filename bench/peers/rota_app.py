@@ -5,7 +5,9 @@ import subprocess
 import sys
 from collections.abc import Callable
 from datetime import UTC, datetime
+from functools import wraps
 from pathlib import Path
+from typing import Any
 
 import rota.sched.store.postgres.store  # noqa: F401 - like the peers, import the driver before the clock starts
 from rota import App, Client, Context, at
@@ -18,13 +20,23 @@ CHUNK = 1000
 SETTLED = "select count(*), extract(epoch from max(ended_at))::float8 from rota.history"
 
 
-@app.handler
+def handler[**P](function: Callable[P, None]) -> Any:
+    """Register a function that never blocks, as an async handler if the benchmark asks for those."""
+
+    @wraps(function)
+    async def on_loop(*args: P.args, **kwargs: P.kwargs) -> None:
+        function(*args, **kwargs)
+
+    return app.handler(on_loop if os.environ.get("BENCH_HANDLERS") == "async" else function)
+
+
+@handler
 def noop(a: int, b: str) -> None:
     """Do nothing."""
     handled()
 
 
-@app.handler
+@handler
 def insert(ctx: Context, a: int, b: str) -> None:
     """Insert a row."""
     ctx.write("insert into effect values (:a, :b)", {"a": a, "b": b})
@@ -54,10 +66,10 @@ def prepare() -> None:
 
 
 def _submit(jobs: int, name: str, *when: When) -> None:
-    handler = app.handlers[name]
+    chosen = app.handlers[name]
     with Client.open(os.environ["BENCH_STORE"]) as client:
         for first in range(0, jobs, CHUNK):
-            calls = [handler.call(**ARGS) for _ in range(min(CHUNK, jobs - first))]
+            calls = [chosen.call(**ARGS) for _ in range(min(CHUNK, jobs - first))]
             client.submit_many([(call, *when) for call in calls] if when else calls)
 
 
