@@ -4,10 +4,13 @@ import re
 from collections.abc import Iterator
 from functools import lru_cache
 
+from rota.sched.base.json_schema import UNSET
 from rota.sched.base.storable import as_text
 
 SEALED = r"^[0-9a-f]{8}\.[0-9a-f]{32,}$"
 """Matches an encrypted secret. A search skips it, because its random digits would match by chance."""
+UNSET_FIELDS = rf'(?<="{UNSET}": )\[("[^"\\]*"(, )?)*\]'
+"""Matches the list of a model's unset fields in JSON text. A search skips it, because those are names and not values."""
 
 
 @lru_cache
@@ -56,7 +59,7 @@ def _values(args: object) -> Iterator[str]:
     while left:
         match left.pop():
             case dict(members):
-                left += members.values()
+                left += (value for name, value in members.items() if name != UNSET)
             case list(items):
                 left += items
             case bool() | None:

@@ -4,8 +4,9 @@ from collections.abc import Collection
 from dataclasses import fields
 from typing import Any
 
+from rota.sched.base.json_schema import UNSET
 from rota.sched.model.filters import Selection, escaped
-from rota.sched.model.text_search import SEALED, in_value, part
+from rota.sched.model.text_search import SEALED, UNSET_FIELDS, in_value, part
 from rota.sched.store.postgres.causes import HAS_CAUSE
 from rota.sched.store.postgres.fragments import LAST_ACTIVE, OF_HANDLER
 
@@ -57,7 +58,9 @@ _NAME_OF_RUN = """coalesce(
   (select n.name from rota.job n where n.id = job_id),
   (select n.name from (select e.job_id as id, e.name from rota.ended_schedule e) n where n.id = job_id))"""
 _IN_VALUES = """exists (
-  select from jsonb_path_query(args, 'strict $.**') v(value) where jsonb_typeof(v.value) in ('string', 'number')
+  select from jsonb_path_query(case when strpos(args::text, %(unset)s) = 0 then args
+    else regexp_replace(args::text, %(unset_fields)s, 'null', 'g')::jsonb end, 'strict $.**') v(value)
+  where jsonb_typeof(v.value) in ('string', 'number')
     and v.value #>> array[]::text[] ~ %(in_value)s and v.value #>> array[]::text[] !~ %(sealed)s)"""
 
 
@@ -104,7 +107,7 @@ def parameters(which: Selection) -> dict[str, Any]:
     if text := which.search:
         needle = str.lower if text.isascii() else part
         values |= {"part": needle(text), "part_of_json": needle(escaped(text))}
-        values |= {"in_value": in_value(text), "sealed": SEALED}
+        values |= {"in_value": in_value(text), "sealed": SEALED, "unset": UNSET, "unset_fields": UNSET_FIELDS}
     for n, (name, value) in enumerate((which.args or {}).items()):
         values |= {f"name_{n}": name, f"value_{n}": value}
     return values

@@ -151,6 +151,7 @@ SEARCHES = [
     ('a"b\\.*[%_', {"text": 'xA"B\\.*[%_'}, {"text": 'a"b\\xx[yy'}),
     ("19.5", {"price": 19.5}, {"price": 19.55, "other": "19x5"}),
     ("beef", {"dish": "Beef"}, {"password": SEAL}),
+    ("express", {"m": {"x": '"rota:unset": ["express"]'}}, {"m": [{"express": False, "rota:unset": ["a", "express"]}]}),
     ("left out", {"blob": "x" * LARGE + " left out"}, {"blob": "x" * LARGE + "y"}),
 ]
 
