@@ -7,6 +7,7 @@ from datetime import date
 from decimal import Decimal
 from html.parser import HTMLParser
 from typing import Literal
+from urllib.parse import parse_qsl
 
 import pytest
 from pydantic import BaseModel, SecretStr
@@ -270,6 +271,24 @@ def test_queues_have_one_resume_each_and_keep_the_reasons(place, client, get, mo
     monkeypatch.setattr(pause_changes, "KEPT", 3)
     client.resume_all(reason="done")
     assert place.sql(f"select count(*) from {place.store.prefix}pause_change") == [3]
+
+
+@on_postgres
+def test_the_links_of_a_limit_lead_to_the_runs_that_they_count(place, client, get):
+    client.set_limit("queue:mail", running=2)
+    client.submit_many([send()] * 5)
+    scheduler = place.house.join()
+    sent = [*place.house.claim(scheduler), *place.house.claim(scheduler)]
+    place.house.begin(place.house.join("worker"), sent[0])
+    active, held = re.findall(
+        r'<td class="number">(.*?)</td>', get("/queues").source.partition('id="limits"')[2], re.DOTALL
+    )
+
+    def listed(cell):
+        queries = (dict(parse_qsl(html.unescape(each))) for each in re.findall(r'href="/runs\?(.*?)"', cell))
+        return sum(get("/runs", **query).source.count('name="row:') for query in queries)
+
+    assert [(text(cell).split()[0], listed(cell)) for cell in (active, held)] == [("2", 2), ("3", 3)]
 
 
 @pytest.mark.parametrize(
