@@ -154,13 +154,15 @@ def summary(rows: Sequence[Row]) -> Iterator[Row]:
 
 def read(names: Sequence[str]) -> list[Row]:
     """Return the rows in the output of earlier runs, whose conditions must be the same."""
-    try:
-        lines = [line for name in names for line in Path(name).read_text(encoding="utf-8").splitlines()]
-    except OSError as error:
-        raise SystemExit(f"bench: --read {error.filename}: {error.strerror}") from None
-    rows = [json.loads(line) for line in lines if line.startswith('{"bench": "herd"')]
-    if not rows:
-        raise SystemExit(f"bench: --read {','.join(names)}: there are no figures: save the standard output of a run")
+    rows: list[Row] = []
+    for name in names:
+        try:
+            lines = Path(name).read_text(encoding="utf-8").splitlines()
+        except OSError as error:
+            raise SystemExit(f"bench: --read {name}: {error.strerror}") from None
+        if not (found := [json.loads(line) for line in lines if line.startswith('{"bench": "herd"')]):
+            raise SystemExit(f"bench: --read {name}: it has no figures: save the standard output of a run")
+        rows += found
     for option in ("commit_ms", "handlers"):
         if len(values := {row["options"][option] for row in rows if row["what"] == "setting"}) > 1:
             raise SystemExit(f"bench: these runs differ in {option} ({sorted(values)}): read them one by one")
