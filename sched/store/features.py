@@ -59,7 +59,7 @@ class Features(Protocol):
     # Finds idempotency keys and tenants for the console's lists.
 
     def tenants(self, kind: RowKind, most: int) -> Transaction[list[str]]:
-        """Up to `most` distinct tenants among the latest rows of a kind."""
+        """Up to `most` distinct tenants that have rows of a kind, as suggestions for a filter."""
 
     def keys_of(self, ids: Sequence[str]) -> Steps[dict[str, str]]:
         """The idempotency keys of these jobs by id, as far as a bounded search finds them."""

@@ -81,7 +81,8 @@ def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
 @transaction(reads=True)
 def tenants(kind: RowKind, most: int) -> Steps[list[str]]:
     tenant = (t.job if kind in {"job", "schedule"} else t.run).c.tenant
-    rows = yield Query(sa.select(tenant).distinct().where(tenant.is_not(None)).order_by(tenant).limit(most))
+    of_kind = [t.run.c.state.in_(_STATES[kind])] if kind in _STATES else [t.job.c.is_schedule] * (kind == "schedule")
+    rows = yield Query(sa.select(tenant).distinct().where(tenant.is_not(None), *of_kind).order_by(tenant).limit(most))
     return [each for (each,) in rows]
 
 

@@ -82,7 +82,7 @@ def test_a_mistake_returns_its_form(shop, shown):
         source = shown(path, **{name: value})
         assert (f'name="{name}" value="oops"' in source, "oops" in text(source)) == (True, True), (path, name)
     assert 'name="handler" value="x"' in shown("/handlers", handler="x", limit="0")
-    assert 'name="id" value="oops"' in shown("/job", id="oops")
+    assert 'name="q" value="oops"' in shown("/job", id="oops")
     for name, error in (("since", "oops"), ("tenant", "nothing matches")):
         source = shown("/do", do="cancel", list="live", **{name: "oops"})
         assert (f'name="{name}" value="oops"' in source, error in text(source)) == (True, True)

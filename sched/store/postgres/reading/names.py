@@ -12,7 +12,7 @@ from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import RowKind
 
 READ = 5_000
-"""The most keys that one search reads."""
+"""The most keys or schedules that one search reads."""
 BEFORE, AFTER = 1, 3
 """The search covers the keys that were stored from this many seconds before the time in an id, until this many after it."""
 
@@ -22,12 +22,19 @@ select k.job_id::text, k.key from unnest(%(starts)s::float8[], %(ends)s::float8[
   order by until limit %(each)s) k
 where k.scope = '' and k.job_id = any(%(ids)s::uuid[])
 """
+_OF_SCHEDULES = f"""
+select distinct tenant from (
+  select tenant from rota.job where schedule is not null and not paused and waits_for is null limit {READ}) x
+where tenant is not null order by tenant
+"""
+"""The tenants of some schedules. The index of tenants has all jobs, so it would read a tenant's other jobs, too."""
 
 
 @transaction(reads=True, pinned=True)
 def tenants(kind: RowKind, most: int) -> Steps[list[str]]:
     table = {"run": "rota.run", "dead": "rota.dead", "history": "rota.history"}.get(kind, "rota.job")
-    return [tenant for (tenant,) in (yield Query(f"{tenants_in(table)} limit %s", [most]))]
+    found = _OF_SCHEDULES if kind == "schedule" else tenants_in(table)
+    return [tenant for (tenant,) in (yield Query(f"{found} limit %s", [most]))]
 
 
 def keys_of(ids: Sequence[str]) -> Steps[dict[str, str]]:
