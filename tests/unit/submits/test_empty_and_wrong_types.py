@@ -76,7 +76,7 @@ MEANINGFUL = {
     "{}": "closed open weekend args update.arg set_arg retry meta App.weights exclude last_runs.jobs",
     "0": "max_redrives wait.timeout erase.timeout jitter grace catchup_window base delay seconds duration priority",
     "False": "backfilled regardless release_on_dead prune inherit_tenant",
-    "'no'": "reason by name key queue tenant handler error cause target runs job awaits from_step order_key approval on_late",
+    "'no'": "reason by name key queue tenant handler error cause target runs job awaits from_step order_key approval on_late search",
 }
 """The odd values that are valid for a parameter. Flags also take False, and optional parameters take None."""
 MEANINGFUL |= {

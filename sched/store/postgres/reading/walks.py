@@ -57,7 +57,7 @@ _FOR_PEOPLE = {
     "run": Walk(
         "all",
         "",
-        ("(state <> 'sleeping' and claimed_at <= now())::int", "claimed_at", "scheduled_for", "job_id"),
+        ("(not (state = 'sleeping' or claimed_at > now()))::int", "claimed_at", "scheduled_for", "job_id"),
         "ntti",
     ),
     "dead": Walk("all", "", ("died_at", "job_id", "scheduled_for"), "tit"),
