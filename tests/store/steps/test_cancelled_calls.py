@@ -87,7 +87,10 @@ def test_the_children_are_cancelled_before_the_run_succeeds(shop, day, way, kill
 
 @on_every_store
 @pytest.mark.parametrize("end", ["sync", "sync block", "async block"])
-def test_a_block_or_a_sync_handler_cancels_them_at_its_end(shop, day, end):
+def test_a_block_or_a_sync_handler_cancels_them_at_its_end(shop, day, end, monkeypatch):
+    if "async" not in end:  # or a slow commit of the call uses up the stay, and the run sleeps before the cancel
+        monkeypatch.setattr("rota.workers.steps.step_parking.STAY_SECONDS", 60)
+
     async def give_up(booking):
         task = asyncio.create_task(booking)
         await until_async(lambda: children(shop, job))
