@@ -155,7 +155,7 @@ def test_the_form_of_a_signal_keeps_a_dash_from_becoming_an_option(place):
     assert actions.command(signal, {"id": "j", "name": "approved", "value": "null"})[-1] == "null"
     with pytest.raises(UsageError, match="the field “Value” is empty"):
         actions.command(signal, {"id": "j", "name": "approved", "value": " "})
-    with pytest.raises(UsageError, match="the field name is empty"):
+    with pytest.raises(UsageError, match="the field “Signal” is empty"):
         actions.command(signal, {"id": "j", "name": " ", "value": "1"})
 
 
