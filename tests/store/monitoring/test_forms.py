@@ -305,3 +305,13 @@ def test_the_links_of_a_limit_lead_to_the_runs_that_they_count(place, client, ge
 )
 def test_a_refusal_names_fields(message, shown):
     assert in_form_words(message, ACTIONS["redrive"]) == shown
+
+
+@on(POSTGRES, "sqlite")
+def test_an_erase_deletes_the_record_of_a_tenants_pauses(place):
+    with Client.open(place.url) as client:
+        for tenant in ("acme", "other"):
+            client.set_limit(f"tenant:{tenant}", running=1)
+            client.pause_limit(f"tenant:{tenant}", reason="unpaid")
+        client.erase(tenant="acme")
+        assert [each.target for each in client.run(pause_changes.pause_changes(client.store))] == ["tenant:other"]
