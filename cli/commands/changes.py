@@ -144,7 +144,7 @@ def _in_batches(client: Client, ids: list[str], change: Cancel, idle: dict[str, 
     at, size = 0, PORTION
     while at < len(ids):
         idle |= (done := client.run(cancel_idle_named(client.store, ids[at : at + size], change)))
-        taken = min(len(done) + 1, size)  # with the one that has ended the batch
+        taken = min(len(done) + 1, size)  # includes the first id that was not idle
         yield from ids[at : at + taken]
         at, size = at + taken, min(2 * len(done) + 1, PORTION)
 
