@@ -46,6 +46,8 @@ def test_rty_04_a_run_that_has_killed_two_workers_is_isolated_from_then_on(field
     field.start("worker", "--processes", "2")
     field.until_working()
     submit(field, kills.call(key="k"))
+    for n in range(1, 6):  # each waits for a new process, which starts slowly on a busy machine
+        field.until(f"execution {n}", lambda n=n: field.executions("k") >= n)
     field.until("the run to die", lambda: field.value("select count(*) from rota.dead"))
     field.until("the neighbours", lambda: neighbours_have_run(field))
     reason = "3 attempts failed, the last with ProcessDied: the process of the handler died with signal 9 (SIGKILL)"

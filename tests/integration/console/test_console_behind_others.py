@@ -147,8 +147,8 @@ def test_people_search_turn_pages_submit_and_cancel_under_their_names(site):
     browser.press("Submit")
     (run,) = site.fleet.until("the run", lambda: list(client.runs(history=True, state="succeeded")))
     assert run["args"] == {"order": "ORD-7"}
+    browser.until("the page of the job", lambda: browser.driver.current_url.startswith(f"{site.url}/job?"))
     browser.sees("rota submit")
-    assert browser.driver.current_url.startswith(f"{site.url}/job?")
     assert browser.complaints() == []
 
     site.become("bob")

@@ -42,4 +42,4 @@ def test_a_cancel_reaches_all_of_a_tenant_in_a_large_store(broker, store_url, tm
         assert {row["name"] or row["id"] for row in acme.jobs()} == {"hourly", later}
         assert [client.get(each).state for each in (retrying, behind, held, dead)] == [*["cancelled"] * 3, "discarded"]
         assert fleet.value("select count(*) from rota.job where tenant is null") == 20_001
-    assert browser.complaints() == []
+        assert browser.complaints() == []
