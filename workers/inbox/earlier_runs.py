@@ -27,7 +27,9 @@ BACKLOG_SECONDS = 0.1
 PAUSES = 0.005, 0.5
 """The shortest and the longest pause between two queries for a queue. It doubles after each query that finds nothing."""
 SHARE = 0.2
-"""The queries for a queue take at most this share of a worker's time."""
+"""The queries take at most this share of a worker's time, however many queues have a backlog."""
+SAVED_SECONDS = 0.25
+"""A worker that has not asked for this long has saved up the most time for queries that it can."""
 
 
 @dataclass(slots=True)
@@ -46,7 +48,6 @@ class _Backlog:
     owes: bool = False
     pause: float = PAUSES[1]
     asked_at: float = 0.0
-    took: float = 0.0
 
 
 @dataclass(eq=False)
@@ -59,6 +60,7 @@ class EarlierRuns:
     handlers: Collection[str]
     _backlogs: dict[str, _Backlog] = field(default_factory=dict)
     _added: set[RunKey] = field(default_factory=set)
+    _may_ask_at: float = 0.0
 
     async def swap_in(self, batch: dict[RunKey, DeliveredRun]) -> None:
         """Changes a batch that is about to begin. The replaced runs return to the front of the inbox."""
@@ -67,16 +69,17 @@ class EarlierRuns:
         for queue, waited in Counter([each.queue for each in batch.values() if each.arrived < before]).items():
             backlog = self._backlog(queue)  # behind long runs, no run that has waited has begun yet
             backlog.urgent_places = backlog.urgent_places or (0 if backlog.owes else waited)
-        for queue, backlog in self._backlogs.items():
-            now = time.monotonic()
-            if not backlog.urgent_places or now < backlog.asked_at + max(backlog.pause, backlog.took / SHARE):
-                continue
-            if own := [delivered for delivered in batch.values() if delivered.queue == queue]:
+        behind = self._backlogs.keys() & {each.queue for each in batch.values()}
+        for queue in sorted(behind, key=lambda queue: self._backlogs[queue].asked_at):
+            backlog, now = self._backlogs[queue], time.monotonic()
+            if backlog.urgent_places and now >= max(backlog.asked_at + backlog.pause, self._may_ask_at):
+                own = [delivered for delivered in batch.values() if delivered.queue == queue]
                 until = max(each.work.scheduled_for for each in own) if backlog.places else None
                 most = min(backlog.places or backlog.urgent_places, len(own))
                 ask = self.store.earlier_runs(queue, until, self.handlers, most, above=backlog.lowest)
                 found = await self.link.run(ask)
-                backlog.asked_at, backlog.took = now, time.monotonic() - now
+                backlog.asked_at = now
+                self._may_ask_at = max(self._may_ask_at, now - SAVED_SECONDS) + (time.monotonic() - now) / SHARE
                 backlog.pause = min(2 * backlog.pause, PAUSES[1] * min(len(self._backlogs), 10))
                 earlier = {RunKey(run.job_id, run.scheduled_for): run.dispatch for run in found}
                 plain = [each for each in own if each.key not in earlier]

@@ -91,3 +91,20 @@ async def test_behind_urgent_runs_with_limits_a_worker_asks_only_for_more_urgent
     worker.earlier.note(batch, Begins(begun, {}))
     await worker.batch(2)
     assert asked == [(None, 5)]
+
+
+async def test_the_queries_for_a_thousand_queues_take_a_fifth_of_the_time_and_reach_new_queues_in_turn(make):
+    worker, asked = make(supply=0), []
+
+    def slowly(queue, *_):
+        asked.append(queue)
+        worker.now += 0.002
+        return []
+
+    worker.earlier.link, began = ScriptedLink(earlier_runs=slowly), worker.now
+    batch = {key: DeliveredRun(object(), Work(*key, 1), key, f"q{n}", 0.0) for n, key in enumerate(worker.plain)}
+    for _ in range(100):
+        worker.now += 0.01
+        await worker.earlier.swap_in(batch)
+    assert 100 < len(set(asked)) == len(asked)
+    assert len(asked) * 0.002 <= (worker.now - began + earlier_runs.SAVED_SECONDS) / 5 + 0.002
