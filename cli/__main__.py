@@ -1,12 +1,17 @@
 """The start of the console script `rota`, and of `python -m rota.cli`."""
 
+import gc
+
+from rota.sched.base.garbage import uncollected
 from rota.sched.member.process_one import step_aside
 
 
 def main() -> None:
     step_aside()
-    from rota.cli import main as command_line  # noqa: PLC0415 - process 1 would miss signals during this import
+    with uncollected():
+        from rota.cli import main as command_line  # noqa: PLC0415 - process 1 would miss signals during this import
 
+        gc.freeze()  # modules stay, so no later collection needs to visit them
     command_line.main()
 
 

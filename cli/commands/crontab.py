@@ -8,10 +8,10 @@ from typing import Annotated, Any
 import typer
 from rota.cli import common
 from rota.cli.common import add_group, command
-from rota.cli.files import text_files
 from rota.cli.options import ENCODING, STORE, flag, text
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import check_name
+lazy from rota.cli.files import text_files
 lazy from rota.cli.files.crontab import Entry, Remark, read_crontab
 lazy from rota.cli.render import output
 lazy from rota.sched.client.client import Client

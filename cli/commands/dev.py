@@ -19,31 +19,31 @@ from pathlib import Path
 from typing import Any
 lazy import socket
 
-from rota.cli import logs
-from rota.cli.app_files import reference_of, same_file
 from rota.cli.commands.run import run_scheduler, scheduler_beside
 from rota.cli.commands.scheduler_worker import QUEUES
 from rota.cli.commands.web import address_of, load_server, open_socket
 from rota.cli.common import DEV_FILE, DEV_FOLDER, command, need_unix
-from rota.cli.live_view import show_runs
-from rota.cli.one_process import LOCAL, alone, recover
 from rota.cli.options import BROKER, argument, text
 from rota.cli.render import output
-from rota.cli.watch_code import next_change, watching
 from rota.sched.base import extras
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
-from rota.sched.client import default
-from rota.sched.client.client import AsyncClient
-from rota.sched.member.lifecycle import end_at_once, stop_on_signals, until_all_end, until_first
 from rota.sched.member.settings import Settings
-from rota.sched.store import open_store
-from rota.workers.hosted.reports import REPORTS
+lazy from rota.cli import logs
+lazy from rota.cli.app_files import reference_of, same_file
+lazy from rota.cli.live_view import show_runs
+lazy from rota.cli.one_process import LOCAL, alone, recover
+lazy from rota.cli.watch_code import next_change, watching
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.apps.load_app import load_app
 lazy from rota.sched.broker.choice import STORE as IN_STORE
+lazy from rota.sched.client import default
+lazy from rota.sched.client.client import AsyncClient
+lazy from rota.sched.member.lifecycle import end_at_once, stop_on_signals, until_all_end, until_first
+lazy from rota.sched.store import open_store
 lazy from rota.sched.store.protocol import Store
+lazy from rota.workers.hosted.reports import REPORTS
 lazy from rota.workers.runtime import event_loop
 lazy from rota.workers.served_queues import queue_weights
 lazy from rota.workers.service import Worker

@@ -12,11 +12,11 @@ from uuid import UUID
 import typer
 from rota.cli import common
 from rota.cli.common import command
-from rota.cli.files import text_files
 from rota.cli.options import CALENDAR, DEFINITION, ENCODING, RECURRING, flag, given, repeated, text
 from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import count_text, rfc3339, seconds
 from rota.sched.base.errors import RotaError, UsageError
+lazy from rota.cli.files import text_files
 lazy from rota.cli.render import output
 lazy from rota.sched.store.common.calendars import bound
 lazy from rota.sched.store.transaction import transaction

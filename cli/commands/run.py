@@ -15,20 +15,20 @@ from functools import partial
 from typing import Any
 
 import typer
-from rota.cli.app_files import reference_of
 from rota.cli.commands import scheduler_worker as members
 from rota.cli.common import command, need_unix
-from rota.cli.one_process import LOCAL, alone, recover
 from rota.cli.options import flag, several, text
 from rota.cli.render import output
 from rota.sched.base.errors import UsageError
-from rota.sched.client import default
-from rota.sched.client.client import AsyncClient
-from rota.sched.member.lifecycle import stop_on_signals, until, until_all_end
-from rota.sched.store import open_store
+lazy from rota.cli.app_files import reference_of
+lazy from rota.cli.one_process import LOCAL, alone, recover
 lazy from rota.sched.apps.app import App
+lazy from rota.sched.client import default
+lazy from rota.sched.client.client import AsyncClient
+lazy from rota.sched.member.lifecycle import stop_on_signals, until, until_all_end
 lazy from rota.sched.member.settings import Settings
 lazy from rota.sched.scheduler.service import Scheduler, tune_collections
+lazy from rota.sched.store import open_store
 lazy from rota.workers.hosted.host import Start
 lazy from rota.workers.processes.worker_processes import WorkerProcesses
 lazy from rota.workers.served_queues import queue_weights

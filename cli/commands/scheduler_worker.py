@@ -9,20 +9,21 @@ from functools import partial
 from typing import Any
 
 import typer
-from rota.cli import common, logs
+from rota.cli import common
 from rota.cli.common import command, need_unix
 from rota.cli.options import BROKER, STORE, flag, repeated, several, text
 from rota.cli.render import output
 from rota.sched.base import user_warnings
 from rota.sched.base.errors import NotMigrated, UsageError
-from rota.sched.member.lifecycle import enable_own_loggers, hide_environment
-from rota.sched.store import open_store
-from rota.sched.store.common import migration_progress
+lazy from rota.cli import logs
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.apps.load_app import load_app
 lazy from rota.sched.broker import open_broker, parked
+lazy from rota.sched.member.lifecycle import enable_own_loggers, hide_environment
 lazy from rota.sched.member.settings import Settings
 lazy from rota.sched.scheduler.service import run_scheduler
+lazy from rota.sched.store import open_store
+lazy from rota.sched.store.common import migration_progress
 lazy from rota.sched.store.protocol import Store
 lazy from rota.workers.hosted.host import Start
 lazy from rota.workers.processes.worker_processes import ParentLink, run_children

@@ -6,13 +6,14 @@ from contextlib import closing
 from importlib import import_module
 from typing import Any
 
-from rota.cli import common, logs
+from rota.cli import common
 from rota.cli.common import command, need_unix
 from rota.cli.options import STORE, text
 from rota.cli.render import output
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
-from rota.sched.member.lifecycle import stop_on_signals
+lazy from rota.cli import logs
+lazy from rota.sched.member.lifecycle import stop_on_signals
 lazy from rota.sched.member.settings import Settings
 
 

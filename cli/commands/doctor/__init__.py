@@ -18,10 +18,10 @@ from rota.cli.options import BROKER, STORE, flag
 from rota.sched.base.durations import count_text, offset_text, rough_text
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.ids import NAME
-from rota.sched.base.version import __version__
 lazy from rota.cli.commands.doctor.broker import check_broker
 lazy from rota.cli.render import output
 lazy from rota.sched.apps.load_app import call_adapter
+lazy from rota.sched.base.version import __version__
 lazy from rota.sched.broker.choice import STORE as STORE_BROKER
 lazy from rota.sched.client.explain.reasons import why_paused
 lazy from rota.sched.member.heartbeat import clock_offset
