@@ -38,6 +38,7 @@ BENCHES = (
     "redrive",
     "submit_file",
     "interfaces",
+    "growth",
     "limits",
     "balance",
     "weights",
