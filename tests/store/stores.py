@@ -12,6 +12,7 @@ from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.store.postgres.connections.link import PlainRows, driving
 from rota.sched.store.transaction import run_now
 
+from tests.schedule import repeat
 from tests.sql_servers import engine_of
 
 POSTGRES, MARIADB = "postgres", "mariadb"
@@ -22,7 +23,9 @@ def on(*stores):
     return pytest.mark.parametrize("place", stores, indirect=True)
 
 
-on_servers, on_every_store = on(POSTGRES, MARIADB), on(POSTGRES, MARIADB, "sqlite")
+on_servers = on(POSTGRES, MARIADB)
+on_every_store = on(POSTGRES, repeat(MARIADB), "sqlite")
+"""MariaDB runs the same store as SQLite. For its drivers and locks, use `on_servers` or `on(MARIADB)`."""
 
 
 def drive(connection, steps):

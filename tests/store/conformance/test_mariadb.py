@@ -1,4 +1,7 @@
-"""Runs the conformance suite on the SQL store with a real MariaDB server, or with the MySQL server in ROTA_TEST_MYSQL."""
+"""Tests the SQL store with a real MariaDB server, or with the MySQL server in ROTA_TEST_MYSQL.
+
+It has the parts of the conformance suite that follow a job from its submit to its end. test_mariadb_conformance.py has all.
+"""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
@@ -6,14 +9,16 @@ from contextlib import ExitStack, closing
 import pytest
 import sqlalchemy as sa
 from rota.sched.store import open_store
-from rota.sched.store.conformance import *  # noqa: F403
 from rota.sched.store.conformance import machine
+from rota.sched.store.conformance.begin_and_end import *  # noqa: F403
+from rota.sched.store.conformance.claim import *  # noqa: F403
+from rota.sched.store.conformance.membership import *  # noqa: F403
 from rota.sched.store.conformance.sql import *  # noqa: F403
 from rota.sched.store.conformance.sql import SqlTestbed
+from rota.sched.store.conformance.submit import *  # noqa: F403
 from rota.sched.store.values import NewMember
 
 from tests.sql_servers import database_on
-from tests.store.needs import *  # noqa: F403
 from tests.store.sql import (  # noqa: F401
     execute,
     test_a_job_costs_the_same_in_a_large_store,
