@@ -23,7 +23,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 
-from common import ROOT, Report, Size, end, new_urls, open_bench, output, parse, rounds, spread
+from common import ROOT, Report, Size, chosen, end, new_urls, open_bench, output, parse, rounds, spread
 from handlers import started
 from rota import Client
 from rota.sched.store import open_store
@@ -98,6 +98,7 @@ def main() -> None:
         jobs=Size(300, 200, 20, "number of jobs; in `pooled`, a tenth"),
         rounds=Size(5, 1, 1, "number of rounds"),
         minutes=Size(15.0, 15.0, 15.0, "time limit: no round starts that would end later"),
+        shapes=Size("all", "all", "all", "shapes to measure"),
     )
     venv.ensure_tools(PEERS, ROOT / "bench" / "requirements-peers.txt")
     shapes: dict[str, Callable[[int], Figures]] = {
@@ -108,11 +109,13 @@ def main() -> None:
         "direct": partial(rota, pooled=True, direct=True),
         "direct_wait": partial(rota, pooled=True, direct=True, waits=True),
     }
+    if options.shapes != "all":
+        shapes = {name: shapes[name] for name in chosen("--shapes", options.shapes, list(shapes))}
     report = Report("latency", options)
     results = [{name: measure(options.jobs) for name, measure in shapes.items()} for _ in rounds(options, report)]
     for name in shapes:
         row = {figure: spread((each[name][figure] for each in results), 3) for figure in results[0][name]}
-        if baseline := BASELINES.get(name):
+        if (baseline := BASELINES.get(name, "")) in shapes:
             row["ratio"] = spread((each[name]["p50_ms"] / each[baseline]["p50_ms"] for each in results), 2)
         report.add("latency", shape=name, **row)
     report.show()
