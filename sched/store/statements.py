@@ -49,7 +49,7 @@ class Statements(Protocol):
         """
 
     def lock_idle(self, targets: Sequence[Target]) -> Steps[set[Target]]:
-        """Locks and returns the runs that are not running, and the jobs without a schedule, a name or a run. Skips locked ones."""
+        """Locks and returns the runs that are not running, and the jobs without a live run. Skips locked ones."""
 
     def end_idle(self, targets: Sequence[Target], why: str) -> Steps[None]:
         """Moves targets that `lock_idle` has returned to history, as cancelled."""

@@ -28,10 +28,8 @@ lazy from rota.sched.store.sql.base import Base
 
 _j, _r = t.job.c, t.run.c
 _LOCK_JOBS = locking(sa.select(t.job).where(_j.id.in_(KEYS)), t.job)
-_LOCK_IDLE = locking(
-    sa.select(_j.id).where(_j.id.in_(KEYS), ~_j.is_schedule, _j.name.is_(None)), t.job, skip_locked=True
-)
-_WITH_RUNS = sa.select(_r.job_id).where(_r.job_id.in_(KEYS))
+_LOCK_IDLE = locking(sa.select(_j.id).where(_j.id.in_(KEYS)), t.job, skip_locked=True)
+_WITH_RUNS = sa.select(_r.job_id).where(_r.job_id.in_(KEYS), _r.ended_at.is_(None))
 
 
 def cancel(store: Base, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:

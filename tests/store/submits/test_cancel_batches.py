@@ -40,18 +40,34 @@ def singly(monkeypatch):
 
 @on_every_store
 @pytest.mark.parametrize("order_key", [None, "a"])
-def test_only_a_schedule_and_a_running_run_get_their_own_transaction(place, client, singly, order_key):
+def test_only_a_running_run_gets_its_own_transaction(place, client, singly, order_key):
     house, running = place.house, client.submit(send.call(), order_key=order_key)
     scheduler = house.join()
     house.begin(house.join("worker"), *house.claim(scheduler))
     jobs = client.submit_many(Submission(send.call(n), after(3600 * (n % 2)), order_key=order_key) for n in range(20))
     house.claim(scheduler)
-    schedule, other = client.submit(send.call(), every("1h")), client.submit(report.call(), after("1h"))
+    jobs.append(client.submit(send.call(), every("1h")))
+    other = client.submit(report.call(), after("1h"))
     assert len(client.cancel(handler="send", schedules=True, dry_run=True).targets) == 22
     done = client.cancel(handler="send", schedules=True, reason="spam")
-    assert (len(done.targets), done.running, {*singly}) == (22, 1, {running.id, schedule.id})
+    assert (len(done.targets), done.running, {*singly}) == (22, 1, {running.id})
     assert {client.get(job).history[0]["reason"] for job in jobs} == {f"cancelled by {client.name}: spam"}
     assert [row["id"] for row in client.jobs()] == [other.id]
+
+
+@on_every_store
+def test_named_schedules_end_together_unless_rota_has_to_remember_them(client, singly):
+    acme, declaring = client.for_tenant("acme"), App("plans")
+    plain = [acme.submit(send.call(n), every("1h"), name=f"plan-{n}", on_conflict="replace") for n in range(12)]
+    bounded = acme.submit(send.call(), every("1h", max_runs=3), name="trial", on_conflict="replace")
+    declaring.schedule("declared", send.call(), every("1h"), tenant="acme")
+    client.apply(declaring)
+    declared = acme.get("declared").job["id"]
+    with pytest.warns(UserWarning, match="app plans declares schedule declared"):
+        assert len(acme.cancel(everything=True, schedules=True).targets) == 14
+    assert {*singly} == {bounded.id, declared}
+    assert {row["job_id"] for row in acme.ended_schedules()} == {declared, *(job.id for job in (bounded, *plain))}
+    assert acme.get("plan-7").state == "cancelled"
 
 
 @on_every_store

@@ -1,7 +1,9 @@
 """Cancels many jobs and runs in one transaction, as far as they need no care of their own.
 
-That holds for those that are *idle*: a run that is not running and has called no children, and a job without a schedule, a
-name, a run or members of its own. The transaction waits for no lock, so it can neither deadlock nor keep its jobs locked for long.
+That holds for those that are *idle*: a run that is not running, and a job without a live run or members of its own. Neither may have
+called children. A schedule that Rota remembers after its end is not idle either (`note_declared`).
+
+The transaction waits for no lock, so it can neither deadlock nor keep its jobs locked for long.
 """
 
 import re
@@ -9,8 +11,10 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import takewhile
+from operator import itemgetter
 
 from rota.sched.base.ids import split_run
+from rota.sched.model.declared_schedules import owner
 from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.store.common.needs.graph import pass_on_end
 from rota.sched.store.transaction import Steps, transaction
@@ -37,19 +41,33 @@ def cancel_idle(store: Store, targets: Sequence[Target], which: Filter, change: 
         "job": {job for job, tick in idle if tick is None},
         "run": {job for job, tick in idle if tick is not None},
     }
-    kinds["run"] -= {call.run.job_id for call in (yield from store.calls_of(sorted(kinds["run"])))}
+    parents = {call.run.job_id for call in (yield from store.calls_of(sorted(kinds["job"] | kinds["run"])))}
+    kinds = {kind: jobs - parents for kind, jobs in kinds.items()}
     if change.own_members and (waiters := sorted((yield from store.with_edges(sorted(kinds["job"]))))):
         members = yield from store.own_members(waiters, 1)
         kinds["job"] -= {edge.waiter for edge in (yield from store.edges_to(members))}
     for kind, jobs in kinds.items():
         if jobs:
             page = yield from store.find(kind, which if which.page else replace(which, jobs=sorted(jobs))).steps()
+            jobs.difference_update((yield from _remembered(store, page.rows)) if kind == "job" else ())
             matching |= {each for each in map(target_of, page.rows) if each in idle and each[0] in jobs}
     chosen = [*(filter if which.page else takewhile)(matching.__contains__, targets)]
     if chosen:
         yield from store.end_idle(chosen, change.why)
         yield from pass_on_end(store, {job for job, _ in chosen})
     return chosen
+
+
+def _remembered(store: Store, jobs: Sequence[Row]) -> Steps[set[str]]:
+    """The ids of the schedules that an app declares, or whose names have a memory in their tenant or without one."""
+    found, named = {job["id"] for job in jobs if owner(job["policy"])}, defaultdict[str | None, list[Row]](list)
+    for job in filter(itemgetter("name"), jobs):
+        for tenant in {None, job["tenant"]}:
+            named[tenant].append(job)
+    for tenant, own in named.items():
+        known = yield from store.declarations([job["name"] for job in own], tenant)
+        found |= {job["id"] for job in own if job["name"] in known}
+    return found
 
 
 def cancel_idle_jobs(store: Store, ids: Sequence[str], change: Cancel) -> Steps[dict[str, Cancelled]]:

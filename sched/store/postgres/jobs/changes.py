@@ -87,7 +87,7 @@ with gone as (
 """
 LOCK_IDLE_JOBS = f"""
 select x.id::text from unnest(%(ids)s::uuid[]) x(id) cross join lateral (
-  select from rota.job j where {SAME_JOB} and j.schedule is null and j.name is null for update skip locked) locked
+  select from rota.job j where {SAME_JOB} for update skip locked) locked
 """
 WITH_RUNS = """
 select x.id::text from unnest(%(ids)s::uuid[]) x(id) cross join lateral (select from rota.run r where r.job_id = x.id limit 1) r
