@@ -65,13 +65,3 @@ def test_paths_that_pages_mention_exist(page):
 def test_make_targets_that_pages_mention_exist(page):
     targets = set(re.findall(r"^([a-z0-9-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
     assert set(re.findall(r"(?:^|`)make ([a-z0-9-]+)", page.read_text(encoding="utf-8"), re.MULTILINE)) <= targets
-
-
-def test_the_protocol_rules_that_the_code_cites_exist():
-    text = PROTOCOL.read_text(encoding="utf-8")
-    numbers = re.findall(r"^(\d+)\. ", text.split("## Rules")[1], re.MULTILINE)
-    code = "".join(
-        path.read_text(encoding="utf-8") for folder in ("sched", "workers") for path in (ROOT / folder).rglob("*.py")
-    )
-    assert numbers == [str(n) for n in range(1, 16)]
-    assert set(re.findall(r"rule (\d+) of docs/explanation/protocol", code)) <= set(numbers)

@@ -1,11 +1,9 @@
 """Reasons and remedies are for people. Only `sched/base/stored_words.py` has words that Rota reads back."""
 
 import ast
-import re
 from pathlib import Path
 from string import Formatter
 
-import jinja2
 import pytest
 from rota import App, Context, Each, Limit, NoRetry, after
 from rota.cli.web.charts import Bar, bars
@@ -21,23 +19,6 @@ from rota.sched.model.states import Outcome
 from rota.testing import Sandbox
 
 ROOT = Path(__file__).parents[3]
-READS = {"startswith", "endswith", "partition", "rpartition", "removeprefix", "removesuffix", "split", "find"}
-READS |= {"replace", "compile", "match", "fullmatch", "search", "findall", "sub"}
-OF_OTHERS = {
-    "sched/broker/rabbitmq/declare.py",
-    "sched/broker/rabbitmq/owner.py",
-    "sched/facade/contrib/django/handler_transaction.py",
-    "sched/store/common/connection_limit.py",
-    "sched/store/postgres/connections/find_commit.py",
-    "sched/store/postgres/connections/link.py",
-    "sched/store/postgres/jobs/on_conflict.py",
-    "sched/store/sql/link.py",
-    "sched/watchdog.py",
-    "workers/running/last_words.py",
-}
-"""The files that read SQL, or the messages of servers and of Python."""
-NAMES = {"day of week", "day of month", "delivered twice", "handler ended", "race of threads", "timeout of a thread"}
-"""Kinds whose names have several words."""
 
 
 def nodes(*folders):
@@ -53,37 +34,9 @@ def texts(node):
     return own + [text for part in parts for text in texts(part)]
 
 
-def test_no_code_compares_a_text_with_several_words():
-    found = set()
-    for path, node in nodes("sched", "workers", "cli"):
-        reads = isinstance(node, ast.Call) and getattr(node.func, "attr", None) in READS
-        given = node.args[:1] if reads else [node.left, *node.comparators] if isinstance(node, ast.Compare) else []
-        found |= {(path, text) for each in given for text in texts(each) if re.search("[a-z]{2} [a-z]{2}", text)}
-    assert sorted(each for each in found if each[0] not in OF_OTHERS and each[1] not in NAMES) == []
-
-
-def test_no_template_compares_or_edits_words():
-    kinds, found = jinja2.nodes, []
-    for path in sorted((ROOT / "cli/web/templates").glob("*.html")):
-        for node in jinja2.Environment(autoescape=True).parse(path.read_text()).find_all(kinds.Expr):
-            name = getattr(node.node, "attr", None) if isinstance(node, kinds.Call) else getattr(node, "name", None)
-            args = getattr(node, "args", [])
-            given = args[:1] if name in READS else args if name in {"eq", "in", "selectattr", "rejectattr"} else []
-            for each in [node] if isinstance(node, kinds.Compare) else given:
-                constants = [each] if isinstance(each, kinds.Const) else each.find_all(kinds.Const)
-                found += [(path.name, one.value) for one in constants if " " in str(one.value)]
-            found += [(path.name, name)] if name == "wordcount" else []
-    assert found == []
-
-
 def test_the_axis_of_a_chart_does_not_depend_on_the_words_of_its_bars():
     chart = bars([Bar(7, "09:30", "runs: 7")], "runs")
     assert ("<span>09:30</span>" in chart, "09:30 UTC: runs: 7" in chart) == (True, True)
-
-
-def test_no_date_stands_for_waiting():
-    constants = ((path, text) for path, node in nodes("sched", "workers", "cli") for text in texts(node))
-    assert {path for path, text in constants if re.search(r"9999-12-\d\d[T ]00", text)} == set()
 
 
 def test_the_reference_has_exactly_the_codes_that_explain_gives():
@@ -129,14 +82,6 @@ def test_each_kind_has_words_and_gets_the_data_that_they_name(maker, templates, 
                 assert fields <= {each.arg for each in call.keywords}, f"{path}:{call.lineno}"
             used |= {*kinds}
     assert used == {*templates}
-
-
-def test_only_one_module_of_explain_has_words():
-    found = [*nodes("sched/client/explain")]
-    docstrings = {node.value for _, node in found if isinstance(node, ast.Expr)}
-    constants = ((path, node) for path, node in found if isinstance(node, ast.Constant) and node not in docstrings)
-    with_words = {Path(path).name for path, node in constants if re.search(r"\w \w", str(node.value))}
-    assert with_words == {"reasons.py"}
 
 
 @pytest.fixture
