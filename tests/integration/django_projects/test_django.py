@@ -221,4 +221,4 @@ call_command("rota", "status")
         [*MANAGE, "shell", "-v0", "-c", code], env=shop.env, capture_output=True, text=True, check=False
     )
     assert done.returncode == 2
-    assert "has 'STORES': use STORE, BROKER" in done.stderr
+    assert "has 'STORES': use STORE, STORE_DIRECT, BROKER" in done.stderr

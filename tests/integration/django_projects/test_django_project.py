@@ -174,7 +174,7 @@ note.call("kept").submit()
 @pytest.mark.parametrize(
     ("setting", "remedy"),
     [
-        ({"STORES": ""}, "has 'STORES': use STORE, BROKER"),
+        ({"STORES": ""}, "has 'STORES': use STORE, STORE_DIRECT, BROKER"),
         ({"DATABASE": "main"}, "give an alias of DATABASES (default, other)"),
         ({"DATABASE": None}, 'set ROTA["STORE"]'),
         ({"MODULES": "jobs"}, "give a list of names"),
