@@ -4,7 +4,7 @@ PYTHON ?= python3
 VENV := .venv/bin
 SERVICES := $(PYTHON) tools/services.py
 FOR_TESTS := $(SERVICES) run --no-fsync
-# Options for pytest, for example: make test TESTS="tests/unit -k cron". With them, `make test` chooses from all tests of CI.
+# Options for pytest, for example: make test TESTS="tests/unit -k cron". With them, `make test` also chooses from the tiers rest and long.
 TESTS ?=
 # Number of parallel tests. It can exceed the number of cores, because most tests wait for servers and clocks.
 WORKERS ?= 4
@@ -28,7 +28,7 @@ export PYTHONDONTWRITEBYTECODE :=
 demo: python ## watch real jobs survive killed processes for half a minute; needs no servers (STACK=postgres: on Postgres alone, STACK=servers: with RabbitMQ)
 	@$(SERVICES) demo "$(STACK)"
 
-test: setup ## run the unit tests, and each feature once on Postgres and RabbitMQ (with TESTS="options for pytest", it chooses from all tests of CI)
+test: setup ## run the unit tests, and each feature once on Postgres and RabbitMQ (with TESTS="options for pytest", it also chooses from the tiers rest and long)
 	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) $(or $(TESTS),--tiers=core)
 
 # A whole run first checks for all its programs, because the set-up takes minutes.
@@ -70,8 +70,8 @@ help: ## list these targets
 
 ##@ Test more thoroughly
 
-test-all: $(if $(TESTS),,programs) setup ## run the tests of CI, and those that repeat their checks with more seeds, stores and combinations
-	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) --tiers=core,rest,repeat $(TESTS)
+test-all: $(if $(TESTS),,programs) setup ## run the tests of CI, the long ones, and those that repeat checks with more seeds, stores and combinations
+	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) --tiers=core,rest,long,repeat $(TESTS)
 
 coverage: $(if $(TESTS),,programs) setup ## run the tests of CI, and list the source that none reaches in build/coverage
 	@$(FOR_TESTS) -- $(VENV)/python tools/measure_coverage.py $(PARALLEL) $(TESTS)
@@ -93,7 +93,7 @@ crossings: setup ## test random combinations of features on a virtual clock, wit
 
 handlers: setup ## check that randomly generated handlers commit what the documentation says, with new seeds (ROUNDS=20 SEED=)
 	@ROTA_HANDLERS_ROUNDS=$(or $(ROUNDS),20) ROTA_HANDLERS_SEED=$(or $(SEED),$$(date +%s)) \
-	  $(FOR_TESTS) -- $(VENV)/pytest -n 3 --tiers=core,rest,repeat tests/handlers tests/store/writes/test_sqlalchemy_statements.py
+	  $(FOR_TESTS) -- $(VENV)/pytest -n 3 --tiers=core,rest,long,repeat tests/handlers tests/store/writes/test_sqlalchemy_statements.py
 
 model: python ## check a model of the protocol under every order of steps and crashes (CASES="names", see tests/model)
 	@$(PYTHON) -B tests/model/cases.py $(CASES)

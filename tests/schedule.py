@@ -15,8 +15,8 @@ from xdist.scheduler import LoadGroupScheduling
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-TIERS = ("core", "rest", "repeat")
-"""`make test` runs the first tier, `make test-rest` the second, and `make test-all` all three."""
+TIERS = ("core", "rest", "long", "repeat")
+"""`make test` runs the first tier, `make test-rest` the second, and `make test-all` all four. CI runs the first two."""
 UNIT = Path(__file__).parent / "unit"
 OTHER_SERVERS = re.compile(r"mariadb|mysql|pgbouncer", re.IGNORECASE)
 """A case with one of these in its name is never in `core`, which needs only Postgres and RabbitMQ."""

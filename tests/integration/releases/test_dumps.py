@@ -22,6 +22,8 @@ from tests.waiting import BOUND, read_log, until
 
 HERE = Path(__file__).parent
 DUMPS = sorted(path.stem for path in HERE.glob("dumps/*.sql"))
+FOR_CI = {"0.0.0-postgres", "0.1.0-sqlite", *DUMPS[-3:]}
+"""The oldest dumps pass through all migrations, and the newest are those that most users have."""
 
 
 @pytest.fixture
@@ -65,7 +67,11 @@ def test_the_store_of_a_release_gets_the_functions_and_triggers_of_a_new_one(res
     assert code(restored) == code(store_url)
 
 
-@pytest.mark.parametrize("restored", DUMPS, indirect=True)
+@pytest.mark.parametrize(
+    "restored",
+    [pytest.param(name, marks=() if name in FOR_CI else pytest.mark.tier("long")) for name in DUMPS],
+    indirect=True,
+)
 def test_the_store_of_a_release_migrates_and_its_jobs_run(restored, broker_url, tmp_path, request):
     release, log = request.node.callspec.params["restored"][:5], tmp_path / "members.log"
     env = os.environ | {"ROTA_STORE": restored, "ROTA_BROKER": broker_url, "PYTHONPATH": str(HERE), "UPGRADED": "1"}

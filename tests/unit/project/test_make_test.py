@@ -73,7 +73,7 @@ def test_the_mark_or_the_folder_of_a_test_gives_its_tier(test, tier):
 
 
 def test_a_misspelled_tier_is_refused_because_no_command_would_run_its_tests():
-    with pytest.raises(pytest.UsageError, match=r"test_it .*'cor'.*core, rest, repeat"):
+    with pytest.raises(pytest.UsageError, match=r"test_it .*'cor'.*core, rest, long, repeat"):
         schedule.tier_of(marked(WITH_CORE, "test_it", "cor"))
     with pytest.raises(ArgumentTypeError, match="no tier 'slow'"):
         schedule.tiers("core,slow")
