@@ -62,7 +62,10 @@ settings.register_profile(
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
-        "--tiers", type=schedule.tiers, default="core,rest,long", help=f"some of {','.join(schedule.TIERS)} (%(default)s)"
+        "--tiers",
+        type=schedule.tiers,
+        default="core,rest,long",
+        help=f"some of {','.join(schedule.TIERS)} (%(default)s)",
     )
     parser.addoption("--time-report", action="store_true", help="end with where the time went")
 

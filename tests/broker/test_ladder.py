@@ -122,6 +122,7 @@ def percentile(values: list[float], share: float) -> float:
     return values[min(len(values) - 1, int(len(values) * share))]
 
 
+@pytest.mark.tier("long")
 async def test_thousands_of_delayed_messages_arrive_although_the_queue_of_others_is_deleted(broker_url, management):
     """5,000 messages are delayed by 1 to 20 s. 40 others lose their queue while they wait, which is enough to stop a rung."""
     ladder, draw = Ladder(broker_url), random.Random(5)
@@ -171,6 +172,7 @@ def restarted(node, node_url):
     return node
 
 
+@pytest.mark.tier("long")
 async def test_a_killed_broker_delays_messages_but_loses_none(restarted, node_url):
     """Each message arrives or is parked. While RabbitMQ 3.10 starts, a message may leave the ladder before its queue is bound.
 

@@ -47,6 +47,7 @@ async def until_confirmed(out: Publisher, message: Outgoing) -> None:
             await until_async(lambda: out.up)
 
 
+@pytest.mark.tier("long")
 async def test_a_crash_of_the_broker_loses_no_confirmed_message_and_both_links_reconnect(node, node_url):
     out = publisher(node_url)
     got: Counter[str] = Counter()
@@ -77,6 +78,7 @@ async def test_a_crash_of_the_broker_loses_no_confirmed_message_and_both_links_r
     await out.close()
 
 
+@pytest.mark.tier("long")
 async def test_publishes_to_a_frozen_broker_are_unknown_in_bounded_time_and_succeed_after_a_thaw(node, node_url):
     out = publisher(f"{node_url}?heartbeat=1")
     await out.start(BOUND)
@@ -118,6 +120,7 @@ async def alarm(resource: str, node: RabbitMQ) -> AsyncIterator[None]:
         await asyncio.to_thread(stack.close)
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("resource", ALARMS)
 async def test_an_alarm_delays_publishes_but_loses_none(node, node_url, resource):
     out = publisher(node_url)

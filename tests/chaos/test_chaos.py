@@ -47,6 +47,7 @@ def chaos():
         process.communicate()
 
 
+@pytest.mark.tier("long")
 @pytest.mark.alone
 @pytest.mark.parametrize(("seconds", "alone"), [(SHORTEST, False), repeat(30, False), repeat(30, True)])
 def test_chaos_loses_nothing_and_duplicates_nothing(chaos, seconds, alone):
@@ -77,6 +78,7 @@ def test_chaos_loses_nothing_and_duplicates_nothing(chaos, seconds, alone):
     assert [kind for kind, counts in figures["faults"].items() if not counts["in_flight"]] == []
 
 
+@pytest.mark.tier("long")
 @pytest.mark.alone
 @pytest.mark.parametrize("stack", ["", repeat("--postgres-alone"), repeat("--pooler")])
 def test_work_resumes_without_a_restart_after_connections_fall_silent(chaos, stack):

@@ -25,6 +25,7 @@ def test_postgres_keeps_its_promises(seed, store_url):
     cross(store_url, seed)
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("seed", [0, *map(repeat, (1, 2, 3))])
 def test_children_start_signals_and_deadlines_keep_their_promises_on_sqlite(seed, tmp_path):
     relatives.cross(f"sqlite:///{tmp_path}/jobs.db", seed)

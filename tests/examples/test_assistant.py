@@ -18,6 +18,7 @@ STUCK = {"SECONDS_PER_WORD": "3600"}
 """With these variables, a worker's model writes only the first word of its answer."""
 
 
+@pytest.mark.tier("long")
 def test_its_own_tests_pass(example):
     assert "2 passed" in example("assistant").run("python", "-m", "pytest", "-W", "error").stdout
 
@@ -60,6 +61,7 @@ def ask_and_approve(browser):
     browser.until("the first word", lambda: shown(browser) == "Order")
 
 
+@pytest.mark.tier("long")
 def test_the_page_shows_the_answer_once_although_its_worker_is_killed_and_a_stop_cleans_up(project, browser):
     worker = project.start("rota", "worker", "assistant:app", ROTA_LEASE="5", ROTA_BEAT="1", **STUCK)
     ask_and_approve(browser)

@@ -49,6 +49,7 @@ def shell(bank, code):
     return json.loads(bank.run("python", "manage.py", "shell", "-v0", "-c", REQUESTS + code).stdout)
 
 
+@pytest.mark.tier("long")
 def test_its_own_tests_pass(bank):
     assert "5 passed" in bank.run("python", "-m", "pytest", "-q", "-W", "error::RuntimeWarning").stdout
     assert "Ran 3 tests" in bank.run("python", "manage.py", "test", "--noinput").stderr

@@ -5,10 +5,12 @@ import pytest
 pytestmark = pytest.mark.xdist_group("examples")
 
 
+@pytest.mark.tier("long")
 def test_its_own_tests_pass(example):
     assert "2 passed" in example("invoices").run("python", "-m", "pytest").stdout
 
 
+@pytest.mark.tier("long")
 def test_it_bills_customers_on_rota_dev(example):
     project = example("invoices", ROTA_STORE="sqlite:///rota.db", ROTA_WEB="127.0.0.1:0")
     project.env["RESULT_BACKEND"] = "db+sqlite:///results.db?timeout=120"

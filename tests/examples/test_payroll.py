@@ -5,6 +5,7 @@ import pytest
 pytestmark = pytest.mark.xdist_group("examples")
 
 
+@pytest.mark.tier("long")
 def test_its_own_tests_pass(example):
     assert "3 passed" in example("payroll").run("python", "-m", "pytest").stdout
 

@@ -15,6 +15,7 @@ pytestmark = [pytest.mark.xdist_group("examples"), pytest.mark.empty_vhost]
 APP = "tickets.background:app"
 
 
+@pytest.mark.tier("long")
 def test_its_own_tests_pass(example):
     assert "5 passed" in example("tickets").run("python", "-m", "pytest", "-W", "error").stdout
 
@@ -25,6 +26,7 @@ def test_mypy_strict_passes(example):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("stack", ["dev-sqlite", repeat("dev-postgres"), "servers"])
 def test_it_sells_tickets(example, request, stack):
     store = "sqlite:///tickets.db" if stack == "dev-sqlite" else request.getfixturevalue("empty_store_url")

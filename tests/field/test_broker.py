@@ -98,6 +98,7 @@ def test_brk_01_brk_06_brk_16_jobs_accepted_while_connections_break_run_once(nod
 READY = "select count(*) from rota.member where state = 'live' and stats->'degraded' = '[]'"
 
 
+@pytest.mark.tier("long")
 def test_brk_03_brk_07_a_deleted_queue_is_declared_again_by_its_worker_or_its_scheduler(fleet, management):
     """The worker that consumes the queue declares it again. Without a worker, the broker returns the scheduler's messages.
 
@@ -124,6 +125,7 @@ def test_brk_03_brk_07_a_deleted_queue_is_declared_again_by_its_worker_or_its_sc
     assert fleet.value("select count(distinct key) from demo_effect") == 12
 
 
+@pytest.mark.tier("long")
 def test_brk_04_an_alarm_of_the_broker_delays_ticks_but_loses_none(node, node_url, store_url, tmp_path):
     """Without `link.blocked` in `problems` (sched/member/broker_care.py), the status does not show the alarm."""
     with fleet_on(store_url, node_url, tmp_path) as fleet:
@@ -155,6 +157,7 @@ def test_brk_04_an_alarm_of_the_broker_delays_ticks_but_loses_none(node, node_ur
             assert {(b - a).total_seconds() for (a,), (b,) in itertools.pairwise(rows)} == {1}
 
 
+@pytest.mark.tier("long")
 def test_brk_09_a_worker_whose_broker_falls_silent_reports_it_and_reconnects(store_url, broker_url, tmp_path):
     """The connections are half-open: no data passes, and neither side is notified. A heartbeat of 0 would never notice that, so
     it is rejected (tests/broker/test_urls.py). Without `heartbeat=address.heartbeat` (sched/broker/rabbitmq/connection.py), one

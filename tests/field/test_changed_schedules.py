@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from datetime import UTC, datetime
 
+import pytest
 from field_app import ends_and_dies, mends
 from rota import Client, cron, every
 from rota.sched.model.attempts import End
@@ -50,6 +51,7 @@ def test_chg_01_schedules_that_are_registered_repeatedly_stay_the_same_jobs(fiel
     assert field.value(ended) == 0
 
 
+@pytest.mark.tier("long")
 def test_chg_03_a_schedule_goes_on_although_every_run_kills_its_worker(field):
     """The claim moves the schedule to its next tick. Runs play no part in that.
 

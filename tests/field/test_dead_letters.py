@@ -7,6 +7,7 @@ import json
 import signal
 
 import pika
+import pytest
 from app import broken
 from rota import Client
 from rota.sched.broker.topology import DEAD, DELAY_DUE, JOBS, work_topology
@@ -24,6 +25,7 @@ def set_policy(management, broker_url, pattern, **definition):
     management.request("PUT", f"/api/policies/{vhost(broker_url)}/policy", policy)
 
 
+@pytest.mark.tier("long")
 def test_dlq_01_undeliverable_dead_letters_are_reported_and_arrive_later(node, node_url, store_url, tmp_path):
     """Without `leads_somewhere(publisher, DEAD)` in `_broker_checks` (sched/broker/rabbitmq/checkup.py), doctor does not report them. Without
     `publisher.declare()` there, they do not arrive.
@@ -104,6 +106,7 @@ def test_dlq_02_a_length_limit_on_the_queue_of_dead_letters_loses_no_dead_run(fl
     fleet.until("the queue to be empty", lambda: ready(broker_url, DEAD) == 0)
 
 
+@pytest.mark.tier("long")
 def test_dlq_04_dlq_05_the_ledger_counts_attempts_and_headers_do_not_grow(fleet):
     """A service submits a job with 64 KiB of headers. The job dies and is redriven repeatedly, while a tool publishes copies of
     its messages. Without `attempt = r.attempt + 1` in BEGIN (sched/store/postgres/jobs/begin_and_end.py), it is retried for ever. If

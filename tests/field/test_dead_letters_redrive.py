@@ -50,6 +50,7 @@ def dead(field):
     return field.value("select count(*) from rota.dead")
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("kills", [6, repeat(20)])
 def test_dlq_07_redrives_that_are_killed_or_run_at_the_same_time_duplicate_nothing(field, kills):
     """Redrives run in pairs. Several are killed in the middle, and the last pair runs to the end.
@@ -89,6 +90,7 @@ def test_dlq_07_redrives_that_are_killed_or_run_at_the_same_time_duplicate_nothi
     assert field.value("select count(*) from rota.history where jsonb_array_length(lineage) = 1") == number
 
 
+@pytest.mark.tier("long")
 def test_dlq_08_redrives_of_a_poisoned_run_are_counted_and_can_be_limited(field):
     """All dead runs are redriven ten times. One of the hundred always fails.
 

@@ -6,6 +6,7 @@ import asyncio
 from collections import defaultdict
 from contextlib import closing
 
+import pytest
 from app import effect, fail, flaky_effect
 from field_app import fails, held, mends
 from rota import Client, Retry, after
@@ -58,6 +59,7 @@ async def test_dly_01_dly_09_delays_do_not_block_each_other_and_messages_keep_th
     await publisher.close()
 
 
+@pytest.mark.tier("long")
 def test_dly_03_runs_whose_messages_the_ladder_cannot_deliver_are_reported_and_still_end(fleet):
     """The queue is not bound to the ladder when 100 retries leave it. Without `{"alternate-exchange": PARKED}` in
     `shared_topology` (sched/broker/topology.py), they stay in their rung, and so does every later retry.
@@ -88,6 +90,7 @@ def test_dly_04_delays_need_no_plugin():
     assert {thing.kind for thing in shared_topology() if isinstance(thing, Exchange)} == {"direct", "fanout", "topic"}
 
 
+@pytest.mark.tier("long")
 def test_dly_06_a_run_longer_than_the_brokers_ack_timeout_is_executed_once(make_rabbitmq, store_url, tmp_path):
     """A second worker runs the jobs for which the first one has no free slot.
 
@@ -124,6 +127,7 @@ def test_dly_06_a_run_longer_than_the_brokers_ack_timeout_is_executed_once(make_
         assert "timed out" not in "".join(log.read_text(errors="replace") for log in node.folder.glob("log/*.log"))
 
 
+@pytest.mark.tier("long")
 def test_dly_07_delays_longer_than_a_lease_cause_no_second_delivery(store_url, broker_url, tmp_path):
     """With four workers, a job is due after three leases, and a retry after at least two. Without `and j.next_run_at <= now()` in
     CLAIM (sched/store/postgres/jobs/claim.py), the job runs at once.
@@ -149,6 +153,7 @@ def test_dly_07_delays_longer_than_a_lease_cause_no_second_delivery(store_url, b
         assert ready(broker_url, "rota.spy") == 3
 
 
+@pytest.mark.tier("long")
 def test_dly_10_retries_begin_at_their_planned_time(field):
     """They begin at the time in the ledger or a little later, because the ladder works in whole seconds, but never earlier.
     Without `self.messages.defer(attempt.delivered, end.seconds)` (workers/pipeline.py), they begin when the reconciler finds them.

@@ -6,6 +6,7 @@ import signal
 from contextlib import closing
 
 import psycopg
+import pytest
 from field_app import blocks, hangs, hangs_in_a_thread, held, mends, swallows
 from rota import Client, Retry
 from rota.sched.broker.topology import work_queue
@@ -22,6 +23,7 @@ WAYS = ("transaction", "return", "raise")
 LIVE = "select state = 'live' from rota.member where pid = %s order by id desc limit 1"
 
 
+@pytest.mark.tier("long")
 def test_lse_01_a_killed_worker_neither_loses_nor_repeats_an_effect(field):
     """Without REQUEUE (sched/store/postgres/upkeep/sweep.py), the run never begins again."""
     field.start("scheduler")
@@ -92,6 +94,7 @@ def test_lse_16_a_terminated_worker_keeps_its_lease_until_its_runs_have_ended(fi
     assert field.value("select losses from rota.history") == 0
 
 
+@pytest.mark.tier("long")
 def test_lse_10_deploys_leave_no_run_claimed_and_spend_no_attempt(field):
     """Workers with ten runs are replaced one after the other. Without `pipeline.release([attempt])` (workers/service.py), the
     runs stay with the old worker until recovery finds them, and count as losses.
@@ -119,6 +122,7 @@ def test_lse_10_deploys_leave_no_run_claimed_and_spend_no_attempt(field):
     assert field.value("select max(losses) from rota.history") == 0
 
 
+@pytest.mark.tier("long")
 def test_lse_12_a_zombie_that_wakes_up_cannot_commit_end_or_retry_a_run(field):
     """A worker with three runs is frozen past its lease, and wakes up while another worker is executing them. An idle worker is
     frozen as well, because only its first refused write is sure to be a heartbeat.
@@ -255,6 +259,7 @@ def test_lse_13_a_worker_cut_off_from_the_store_loses_its_runs_and_rejoins_under
         assert field.value("select count(*) from field_effect") == 1
 
 
+@pytest.mark.tier("long")
 def test_lse_13_a_worker_that_cannot_renew_its_lease_returns_its_messages(field):
     """Another worker runs the jobs when the lease ends.
 
@@ -305,6 +310,7 @@ def test_lse_19_a_hanging_coroutine_ends_at_its_timeout(field):
     field.until("heartbeats without a warning", lambda: field.value(beaten, since) and not field.status()["degraded"])
 
 
+@pytest.mark.tier("long")
 def test_lse_19_a_hanging_thread_loses_its_run_at_its_timeout(field):
     """Without `pipeline.executor.give_up_overdue()` (workers/service.py), the thread keeps the run."""
     field.start("scheduler")
@@ -374,6 +380,7 @@ def test_lse_19_a_worker_exits_although_a_coroutine_swallows_its_cancel(field):
     ]
 
 
+@pytest.mark.tier("long")
 def test_lse_19_a_coroutine_that_blocks_the_event_loop_costs_one_worker_and_no_other_run(field):
     """No timeout, cancel or signal can stop it. The next worker runs it in an isolated process.
 

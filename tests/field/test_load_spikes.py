@@ -44,6 +44,7 @@ def test_lod_01_jitter_spreads_a_herd_is_reproducible_and_never_reaches_the_next
     assert max(day.spread) < 1_000
 
 
+@pytest.mark.tier("long")
 def test_lod_01_ten_thousand_schedules_for_the_same_instant_are_published_soon_and_once(field, clock):
     """Without `self.unconfirmed -= len(runs)` in `_settled` (sched/scheduler/dispatch.py), publishing stops at the confirm
     window.
@@ -79,6 +80,7 @@ def test_lod_01_a_change_of_the_jitter_or_the_expression_neither_drops_nor_doubl
     assert step.next <= step.due < HOUR + timedelta(minutes=50)
 
 
+@pytest.mark.tier("long")
 def test_lod_02_the_next_due_run_begins_as_soon_as_another_one_ends(field):
     """300 runs share ten slots. Without `self.wake.set()` in `free` (workers/attempts/slots.py), a worker notices free slots
     only once a second.

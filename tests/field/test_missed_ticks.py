@@ -131,6 +131,7 @@ async def test_mis_07_no_tick_is_repeated_when_the_stores_clock_is_set_back(year
     assert year.skips(job) == []
 
 
+@pytest.mark.tier("long")
 async def test_mis_11_late_polls_miss_no_minute(year):
     """For eight hours, the scheduler polls one to five seconds after each minute.
 

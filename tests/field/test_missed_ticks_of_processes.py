@@ -62,6 +62,7 @@ def test_mis_08_a_suspended_scheduler_is_late_by_at_most_one_poll(timed, clock):
     assert timed.effects("k") == 1
 
 
+@pytest.mark.tier("long")
 def test_mis_10_a_weekly_interval_runs_once_a_week_although_the_scheduler_restarts_every_day(timed, clock):
     """The scheduler starts six times in eight days. Without `moved` of ADVANCE (sched/store/postgres/jobs/fire_schedules.py), it claims old
     ticks.
@@ -120,6 +121,7 @@ def test_mis_13_schedules_go_on_by_themselves_after_a_long_outage_of_the_store(m
         assert fleet.value("select count(*) - count(distinct (key, tick)) from demo_effect") == 0
 
 
+@pytest.mark.tier("long")
 def test_mis_14_every_tick_has_its_run_during_an_overload(fleet):
     """500 schedules are due at the same time, three times in a row, and the workers are much slower.
 

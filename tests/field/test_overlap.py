@@ -67,6 +67,7 @@ def accounted(field: Field, job_id: str) -> tuple[list[datetime], dict[datetime,
     )
 
 
+@pytest.mark.tier("long")
 def test_ovl_01_skip_starts_no_second_copy_and_records_the_ticks_in_between(field):
     """A run takes two and a half intervals. Without `live=live` (sched/model/planning.py), each tick starts another
     run at the same time.
@@ -119,6 +120,7 @@ def test_ovl_02_a_policy_applies_to_its_schedule_and_not_to_other_jobs_of_the_ha
             field.open(gate)
 
 
+@pytest.mark.tier("long")
 def test_ovl_04_ticks_that_wait_do_not_queue_up(field):
     """A run takes two and a half intervals. Without `schedule.overlap in {"wait", "cancel_other"}` (sched/model/planning.py), each tick
     would start a run.
@@ -199,6 +201,7 @@ def test_a_tick_that_waits_for_a_run_whose_worker_is_killed_runs_once(field):
     assert field.value("select count(*) from rota.history where outcome = 'succeeded'") == 2
 
 
+@pytest.mark.tier("long")
 def test_a_tick_with_cancel_other_stops_the_running_one_and_runs_when_it_has_ended(field):
     """The cancel takes the same path as that of `rota cancel --running`: a notification of the store, the control exchange and
     `ctx.cancelled`. Heartbeats would also reveal it, but none is sent during the test. Without `self._publisher.publish(...)` in
@@ -222,6 +225,7 @@ def test_a_tick_with_cancel_other_stops_the_running_one_and_runs_when_it_has_end
     assert sum("cancelled by overlap=cancel_other: the tick" in reason for (reason,) in reasons) >= 2
 
 
+@pytest.mark.tier("long")
 def test_handlers_know_how_many_ticks_were_missed(field):
     """One handler runs in a thread, and one in an isolated process."""
     working(field)

@@ -91,6 +91,7 @@ group by 1 having count(*) > 2
 """
 
 
+@pytest.mark.tier("long")
 def test_repeated_short_outages_of_the_store_lose_no_job_and_end_no_process(store_url, broker_url, tmp_path):
     """The store stops answering again and again. Every other time, its connections break as well, so commits are in doubt and
     memberships end. Without `except RotaError` in `run` (sched/scheduler/service.py), a scheduler ends with its membership.

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import psycopg
+import pytest
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
 
@@ -44,6 +45,7 @@ def test_pgl_01_writers_of_the_same_rows_lock_them_in_one_order(house):
     assert house.sql("select state, count(*) from rota.run group by state") == [("waiting", 300)]
 
 
+@pytest.mark.tier("long")
 def test_pgl_01_a_transaction_that_deadlocks_with_another_application_is_retried(house, store_url):
     """Without the retry (`_can_retry` in sched/store/postgres/connections/link.py), storing the ends of both runs fails."""
     scheduler, worker = house.join(), house.join("worker")

@@ -8,6 +8,7 @@ from functools import partial
 from itertools import pairwise
 
 import pika
+import pytest
 from rota.sched.broker.rabbitmq.link import BrokerLink
 from rota.sched.broker.topology import DEAD, PARKED, STRAY, delay_route, work_queue
 
@@ -55,6 +56,7 @@ def give_back(connection: pika.BlockingConnection, queue: str) -> None:
                 taking.basic_reject(method.delivery_tag, requeue=True)
 
 
+@pytest.mark.tier("long")
 def test_rty_07_an_unusable_message_that_cannot_be_parked_is_redelivered_once_a_second(fleet):
     """The broker does not limit redeliveries. Without `call_later(1.0, ...)` in `park` (sched/broker/parked.py), there are
     thousands a second. Messages that can be used are limited by the attempts of their run, which the ledger counts.

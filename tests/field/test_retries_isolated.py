@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from field_app import credit, hangs_in_c, kills, kills_itself
 from rota import Client
 
@@ -21,6 +22,7 @@ def neighbours_have_run(field):
     return field.value("select n from field_balance") == NEIGHBOURS
 
 
+@pytest.mark.tier("long")
 def test_rty_04_a_handler_that_kills_its_isolated_process_does_not_harm_the_worker(field):
     """Each death of the process spends an attempt. Without the line with `attempt.isolated` in `Executor.submit`
     (workers/running/executor.py), the handler kills the worker.
@@ -38,6 +40,7 @@ def test_rty_04_a_handler_that_kills_its_isolated_process_does_not_harm_the_work
     assert field.value("select count(*) from rota.member where kind = 'worker'") == 1
 
 
+@pytest.mark.tier("long")
 def test_rty_04_a_run_that_has_killed_two_workers_is_isolated_from_then_on(field):
     """In a thread, it kills its worker. Without `self.run.losses >= SUSPECT_LOSSES` (workers/attempts/attempt.py), it kills a third
     one.
@@ -55,6 +58,7 @@ def test_rty_04_a_run_that_has_killed_two_workers_is_isolated_from_then_on(field
     assert field.executions("k") == 5
 
 
+@pytest.mark.tier("long")
 def test_lse_19_hanging_c_code_in_an_isolated_handler_is_killed_at_its_timeout(field):
     """No other thread of its process can run, but the worker's heartbeats go on. Without `TimeLimit` in `Isolated._run_in`
     (workers/running/isolated.py), it hangs for ever.

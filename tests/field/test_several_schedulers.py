@@ -9,6 +9,7 @@ import signal
 import time
 from collections import Counter
 
+import pytest
 from app import effect
 from rota import Client, after, every
 from rota.sched.base.ids import RunKey
@@ -178,6 +179,7 @@ def test_sgl_12_schedulers_that_poll_too_early_and_too_often_get_each_tick_once(
         assert {(b - a).total_seconds() for a, b in itertools.pairwise(ticks)} == {1}
 
 
+@pytest.mark.tier("long")
 def test_sgl_13_lse_15_pgc_07_wrong_clocks_of_hosts_do_not_matter(fleet_with_clocks):
     """One scheduler's clock is an hour ahead, another's ten minutes behind, a worker's five minutes ahead, and a client's five
     behind.

@@ -30,6 +30,7 @@ def faults(door, kinds=None):
     return found
 
 
+@pytest.mark.tier("long")
 @pytest.mark.filterwarnings("ignore:exclude is empty")
 def test_the_client_rejects_malformed_arguments_with_a_clear_error(module_store_url):
     with closing(ClientDoor(module_store_url, [])) as door:
@@ -40,6 +41,7 @@ def test_malformed_settings_cause_a_clear_error_without_the_password():
     assert faults(SettingsDoor([])) == []
 
 
+@pytest.mark.tier("long")
 def test_a_malformed_command_line_never_causes_an_unexpected_error(
     module_store_url, module_broker_url, tmp_path, monkeypatch
 ):
@@ -49,6 +51,7 @@ def test_a_malformed_command_line_never_causes_an_unexpected_error(
     )
 
 
+@pytest.mark.tier("long")
 def test_valid_jobs_run_and_members_stay_healthy_during_hostile_input():
     options = ("-n", "600", "--seed", "1", "--quiet", "2", "--no-lateness")
     done = subprocess.run([sys.executable, RUN, *options], capture_output=True, text=True, timeout=BOUND, check=False)

@@ -311,6 +311,7 @@ def test_an_unused_queue_is_deleted_and_created_again_for_the_next_job(fleet, ad
     assert fleet.value(stored) == 1
 
 
+@pytest.mark.tier("long")
 def test_no_run_is_lost_when_its_queue_is_deleted(fleet):
     """The scheduler still believes that the queue exists. It declares the queue again when the broker returns the message."""
     fleet.until_connected()

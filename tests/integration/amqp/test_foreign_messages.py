@@ -60,6 +60,7 @@ def test_a_running_run_is_shown_although_its_policy_is_a_number(store_url, broke
         assert (shown.exit_code, "running" in shown.output) == (0, True), shown.output
 
 
+@pytest.mark.tier("long")
 def test_an_odd_row_affects_no_other_row(store_url, broker_url, tmp_path):
     """All rows of odd_rows.py are due at once, next to sound ones in each partition. One scheduler and one worker handle them."""
     with fleet_on(store_url, broker_url, tmp_path) as fleet:

@@ -354,6 +354,7 @@ async def test_an_unknown_routing_key_is_answered_or_parked_but_not_both(
         assert service.get("rota.parked") is None
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize(
     ("kind", "command"),
     [

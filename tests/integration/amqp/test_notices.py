@@ -163,6 +163,7 @@ async def test_notify_is_refused_where_it_cannot_work(rota, users, house, store_
     assert (house.stored(), recipients(store_url)) == (0, 0)
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("key", ["order-7", "report@2026-12-01", "nightly"])
 async def test_each_command_finds_a_job_by_the_key_of_its_sender_alone(rota, users, key):
     shop, other = users("shop"), users("other")

@@ -40,6 +40,7 @@ def rota(broker_url):
     return run
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("queue", [QUEUE, "rota.dead", "rota.commands"])
 def test_a_message_that_is_too_big_to_be_copied_does_not_stop_its_queue(fleet, queue):
     """Otherwise, publishing the copy would close the channel, and the message would be redelivered for ever."""

@@ -197,6 +197,7 @@ def check_events(project):
     assert own == ["task-received", "task-started", "task-succeeded"]
 
 
+@pytest.mark.tier("long")
 def test_the_port_for_health_checks_stays_the_same_when_a_new_bridge_takes_over(project):
     project.fleet.env["ROTA_METRICS"] = address = f"127.0.0.1:{process.free_port()}"
     project.start("celery")
@@ -210,6 +211,7 @@ def test_the_port_for_health_checks_stays_the_same_when_a_new_bridge_takes_over(
         assert response.read() == b"ok\n"
 
 
+@pytest.mark.tier("long")
 def test_rota_worker_serves_handlers_too_and_stops_at_its_drain_timeout(project):
     worker = project.start("rota", "--drain-timeout", "4s")
     with Client.open(project.fleet.store) as client:
@@ -235,6 +237,7 @@ def test_rota_worker_serves_handlers_too_and_stops_at_its_drain_timeout(project)
         project.fleet.until("the loss", lambda: [run["losses"] for run in client.get(in_thread.id).runs] == [1])
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("command", [["celery"], ["rota", "--drain-timeout", "1h"]], ids=["celery", "rota"])
 def test_a_worker_that_waits_for_its_last_task_obeys_a_cancel(project, command):
     worker, last = project.start(*command), project.hanging()
@@ -247,6 +250,7 @@ def test_a_worker_that_waits_for_its_last_task_obeys_a_cancel(project, command):
     assert (project.outcome(last), worker.wait(BOUND), last.state) == ("cancelled", 0, "REVOKED")
 
 
+@pytest.mark.tier("long")
 def test_a_warm_shutdown_stores_the_end_of_a_task_that_its_process_has_not_acknowledged_yet(project):
     fleet, worker = project.fleet, project.start("celery", "--concurrency", "1")
     os.kill(pool := project.ended(shop.pid.delay()), signal.SIGSTOP)
@@ -264,6 +268,7 @@ def test_a_warm_shutdown_stores_the_end_of_a_task_that_its_process_has_not_ackno
         assert client.get(task.id).state == "succeeded"
 
 
+@pytest.mark.tier("long")
 def test_only_a_task_that_has_started_dies_with_its_worker(project):
     fleet, worker = project.fleet, project.start("celery", "--concurrency", "1")
     assert project.ended((shop.pay.s() | shop.total.s()).delay()) == 7
@@ -303,6 +308,7 @@ def test_with_each_kind_of_process_killed_under_load_each_write_takes_effect_onc
     assert fleet.value("select array_agg(n order by n) from public.charge") == list(range(80))
 
 
+@pytest.mark.tier("long")
 def test_on_postgres_alone_a_worker_misses_its_scheduler_and_then_ends_a_chord(store_url, tmp_path, monkeypatch):
     with project_on(store_url, "store", tmp_path, monkeypatch) as project:
         worker = project.start("celery", pool="solo")
@@ -311,6 +317,7 @@ def test_on_postgres_alone_a_worker_misses_its_scheduler_and_then_ends_a_chord(s
         assert project.ended(chord([shop.part.s(n) for n in range(4)])(shop.total.s())) == 6
 
 
+@pytest.mark.tier("long")
 def test_rota_dev_runs_tasks_and_takes_commands(store_url, tmp_path, monkeypatch):
     with project_on(store_url, "", tmp_path, monkeypatch) as project:
         monkeypatch.setenv("ROTA_STORE", sqlite := f"sqlite:///{tmp_path}/dev.db")
@@ -324,6 +331,7 @@ def test_rota_dev_runs_tasks_and_takes_commands(store_url, tmp_path, monkeypatch
         assert dev.wait(BOUND) == 0
 
 
+@pytest.mark.tier("long")
 def test_a_task_that_is_killed_keeps_its_log_and_at_its_time_limit_its_stack(project):
     project.start("celery")
     # On a busy machine, seconds pass until the task logs its line.
@@ -336,6 +344,7 @@ def test_a_task_that_is_killed_keeps_its_log_and_at_its_time_limit_its_stack(pro
     assert [line["message"] for line in kill["log"]] == ["about to crash with the password: ***"]
 
 
+@pytest.mark.tier("long")
 def test_only_its_commit_proves_that_a_task_has_succeeded_before_its_process_died(project):
     """A success in the result backend alone may be that of an earlier task with the same id."""
     project.start("celery")
@@ -345,6 +354,7 @@ def test_only_its_commit_proves_that_a_task_has_succeeded_before_its_process_die
         assert client.get(committed.id).history[0]["result"] == {"n": 8}
 
 
+@pytest.mark.tier("long")
 @pytest.mark.skipif(VERSION < (5, 7), reason="Celery 5.7 has added retry_on_worker_lost")
 def test_the_retry_after_a_lost_process_is_the_next_attempt_of_the_run(project):
     project.start("celery")
@@ -365,6 +375,7 @@ def test_a_green_pool_runs_tasks_side_by_side(project, pool):
         assert project.outcome(shop.hang.apply_async(time_limit=0.5)) == "dead"
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("broker", ["rabbitmq", "store"])
 def test_a_worker_with_one_process_runs_a_queue_in_the_order_of_sending(
     store_url, broker_url, tmp_path, monkeypatch, broker
@@ -380,6 +391,7 @@ def test_a_worker_with_one_process_runs_a_queue_in_the_order_of_sending(
         assert [int(n) for (n,) in project.notes("count")] == list(range(130))
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("ends", ["before", "after"])
 def test_a_task_that_nobody_else_may_run_outlives_the_lease_of_its_worker(project, ends):
     project.start("celery")
@@ -395,6 +407,7 @@ def test_a_task_that_nobody_else_may_run_outlives_the_lease_of_its_worker(projec
     assert (project.outcome(running), running.state, len(project.notes("began"))) == ("succeeded", "SUCCESS", 1)
 
 
+@pytest.mark.tier("long")
 @pytest.mark.empty_vhost
 @pytest.mark.parametrize(("rule", "end"), [("--running=1", "dead"), ("--rate=100/s", "succeeded")])
 def test_a_task_is_killed_after_a_lost_lease_if_an_operator_has_limited_how_many_run(project, rule, end):
@@ -412,6 +425,7 @@ def test_a_task_is_killed_after_a_lost_lease_if_an_operator_has_limited_how_many
     assert (project.outcome(running), len(project.notes("began"))) == (end, 1)
 
 
+@pytest.mark.tier("long")
 def test_the_staged_move_and_the_way_back_lose_no_task(store_url, rabbitmq, tmp_path, monkeypatch):
     """Follows "Move in stages" in docs/guides/celery.md. Each side has a task in flight when the senders leave it."""
     with project_on(store_url, "store", tmp_path, monkeypatch, rabbitmq) as project, shop.make(tmp_path) as new:

@@ -74,6 +74,7 @@ def test_commands_and_top_name_tasks_and_hide_their_arguments(fleet, client):
     assert "shop-tasks-send" in top.lines(80, 10)[1].plain
 
 
+@pytest.mark.tier("long")
 def test_the_console_names_tasks_and_cannot_reveal_or_overwrite_their_arguments(client, console, browser):
     for name, task_id in (("upcoming", ID), ("live", LIVE), ("dead", DEAD)):
         for path in (f"/runs?{urlencode({'list': name, 'handler': NAME})}", f"/job?id={task_id}"):

@@ -155,6 +155,7 @@ def test_a_job_that_waits_is_shown(dev):
     assert dev.logged("later()  waits")
 
 
+@pytest.mark.tier("long")
 def test_each_of_a_thousand_jobs_ends_once_although_the_process_is_killed(dev):
     with Client.open(dev.url) as client:
         client.submit_many([Call("write", {"key": n}, "shop") for n in range(1000)])
@@ -168,6 +169,7 @@ def test_each_of_a_thousand_jobs_ends_once_although_the_process_is_killed(dev):
     assert dev.value("select count(*) from effect") == dev.value("select count(distinct key) from effect") == 1000
 
 
+@pytest.mark.tier("long")
 def test_it_restarts_when_the_code_changes_and_waits_while_it_is_broken(dev):
     assert dev.result() == "one"
     (dev.folder / "shop.py").write_text("import nothing_like_this\n", encoding="utf-8")
@@ -178,6 +180,7 @@ def test_it_restarts_when_the_code_changes_and_waits_while_it_is_broken(dev):
     assert dev.result() == "two"
 
 
+@pytest.mark.tier("long")
 def test_a_change_while_the_app_loads_is_seen(dev):
     slow = "import pathlib, time\nprint('loading', flush=True)\n"
     slow += "while 'App' + '(' not in pathlib.Path(__file__).read_text(): time.sleep(0.01)\n"
@@ -188,6 +191,7 @@ def test_a_change_while_the_app_loads_is_seen(dev):
     assert dev.result() == "two"
 
 
+@pytest.mark.tier("long")
 def test_it_waits_for_a_broken_module_of_a_package(dev):
     (dev.folder / "prices").mkdir()
     (dev.folder / "prices/rates.py").write_text("VAT =", encoding="utf-8")
@@ -199,6 +203,7 @@ def test_it_waits_for_a_broken_module_of_a_package(dev):
     assert dev.result() == "one"
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("kind", ["sqlite", "postgres", "pgbouncer", "mariadb"])
 def test_a_second_one_on_the_same_store_refuses_to_start_until_the_first_is_killed(tmp_path, request, kind):
     if kind == "sqlite":
@@ -231,6 +236,7 @@ def test_a_second_one_on_the_same_store_refuses_to_start_until_the_first_is_kill
             each.process.wait()
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("module", ["jinja2", "markupsafe", "h11"])
 def test_it_runs_without_the_console_if_a_package_is_missing(tmp_path, module):
     (tmp_path / "site").mkdir()

@@ -44,6 +44,7 @@ def test_a_healthy_fleet_passes_all_checks(fleet):
     assert all(check["remedy"] for check in checks.values() if check["state"] != "ok")
 
 
+@pytest.mark.tier("long")
 def test_parked_messages_are_reported_with_their_reasons_and_a_remedy(fleet):
     fleet.until_connected()
     with channel(fleet.env["ROTA_BROKER"]) as publishing:

@@ -113,6 +113,7 @@ def env(tmp_path, store_url, broker_url):
     return {"PATH": "/usr/bin:/bin", "ROTA_STORE": store_url, "ROTA_BROKER": broker_url, "ROTA_WEB": "127.0.0.1:0"}
 
 
+@pytest.mark.tier("long")
 def test_each_command_that_ends_writes_only_json(env, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with Client.open(env["ROTA_STORE"]) as client:
@@ -134,6 +135,7 @@ def test_each_command_that_ends_writes_only_json(env, tmp_path, monkeypatch):
             assert ("printed at the import" in done.stderr) == (":app" in line), (name, line, done.stderr)
 
 
+@pytest.mark.tier("long")
 def test_rota_dev_reports_the_tasks_of_celery(env, tmp_path):
     out, err = tmp_path / "out", tmp_path / "err"
     with out.open("ab") as one, err.open("ab") as two:
@@ -148,6 +150,7 @@ def test_rota_dev_reports_the_tasks_of_celery(env, tmp_path):
     assert objects(out.read_text())[0]["handler"] == "shop-task"
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("command", ["dev", "worker"])
 def test_the_output_of_handlers_goes_to_stderr(env, tmp_path, command):
     out, err = tmp_path / "out", tmp_path / "err"

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from contextlib import closing
 
+import pytest
+
 from tests.conftest import migrate_with_roles
 from tests.integration.conftest import fleet_on
 from tests.integration.terminal import Terminal
@@ -29,6 +31,7 @@ class Top(Terminal):
         return found[1].split(", ") if found else []
 
 
+@pytest.mark.tier("long")
 def test_top_shows_outages_recovers_by_itself_and_restores_the_terminal(make_postgres, node, node_url, tmp_path):
     database = make_postgres()
     migrate_with_roles(database.url)

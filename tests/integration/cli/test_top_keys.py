@@ -1,10 +1,12 @@
 """`rota top`: what keys do, on a real store."""
 
+import pytest
 from rota import Client, every
 from rota.cli.top.top import Top
 from rota.sched.model.job import Call
 
 
+@pytest.mark.tier("long")
 def test_keys_open_filter_pause_and_redrive(fleet):
     with Client.open(fleet.store) as client:
         client.submit(Call("noop", {}, "demo"), every("1h"), name="hourly")

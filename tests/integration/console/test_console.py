@@ -208,6 +208,7 @@ from (select clock_timestamp() - %(age)s::interval as at) x returning job_id::te
 """
 
 
+@pytest.mark.tier("long")
 def test_a_button_changes_exactly_the_runs_that_its_row_counts(fleet, console, browser):
     def die(number, tenant="acme", age="1 h", job=None):
         reason = f"order {number} failed:\r\n  it costs 5\xa0zloty "

@@ -96,6 +96,7 @@ return axe.run({ resultTypes: ["violations"] }).then(({ violations }) => violati
 """
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("themes", ["light dark", repeat("dark light")])
 def test_every_screen_fits_a_phone_and_passes_axe(fleet, console, browser, themes):
     """Set ROTA_TEST_PICTURES to a folder to look at the screens."""
@@ -141,6 +142,7 @@ def test_every_screen_fits_a_phone_and_passes_axe(fleet, console, browser, theme
         pytest.skip(str(missing))
 
 
+@pytest.mark.tier("long")
 def test_a_batch_and_the_gaps_of_a_schedule_have_buttons(fleet, console, browser):
     def do(action, row):
         browser.press(action, row)
@@ -196,6 +198,7 @@ def test_a_batch_and_the_gaps_of_a_schedule_have_buttons(fleet, console, browser
     assert browser.complaints() == []
 
 
+@pytest.mark.tier("long")
 def test_the_keyboard_is_enough_and_a_refresh_keeps_its_place(fleet, console, browser):  # noqa: PLR0915 - one visit
     driver = browser.driver
 
@@ -326,6 +329,7 @@ def mounted(consoles):
             thread.join(BOUND)
 
 
+@pytest.mark.tier("long")
 def test_the_console_works_in_another_app_and_is_closed_by_default(fleet, browser, monkeypatch):
     for name in ("ROTA_WEB_PASSWORD", "ROTA_WEB_READ_PASSWORD"):
         monkeypatch.delenv(name, raising=False)

@@ -84,6 +84,7 @@ def site(request, store_url, tmp_path, browser):
         yield Site(front.url, fleet, stack.enter_context(Client.open(store_url)), browser)
 
 
+@pytest.mark.tier("long")
 def test_the_page_of_a_job_says_what_is_true(site):
     fleet, client, browser = site.fleet, site.client, site.browser
     booking, parent = client.submit(shop_app.book.call()), client.submit(shop_app.whole.call())

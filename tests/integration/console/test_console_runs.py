@@ -39,6 +39,7 @@ def answers(browser, text):
     browser.until(repr(text), done)
 
 
+@pytest.mark.tier("long")
 def test_people_read_live_runs_and_retry_one_now(fleet, console, browser):
     with Client.open(fleet.store) as client:
         keyed = client.submit(call("fail", times=1), key="<b>invoice-7</b>", tenant="acme", retry=IN_AN_HOUR).id
@@ -73,6 +74,7 @@ def test_people_read_live_runs_and_retry_one_now(fleet, console, browser):
     assert browser.complaints() == []
 
 
+@pytest.mark.tier("long")
 @pytest.mark.usefixtures("no_script")
 def test_a_button_changes_the_rows_that_its_page_has_counted(fleet, console, browser):
     def die(tenant):
@@ -118,6 +120,7 @@ def test_a_button_changes_the_rows_that_its_page_has_counted(fleet, console, bro
         fleet.until("both cancels", lambda: {client.get(each).state for each in (member, waiter)} == {"cancelled"})
 
 
+@pytest.mark.tier("long")
 def test_ticked_rows_are_retried_or_cancelled_and_the_others_stay(fleet, console, browser):
     with Client.open(fleet.store) as client:
         ticked, *others = (client.submit(call("fail", times=1), retry=IN_AN_HOUR, tenant=each).id for each in "abbc")

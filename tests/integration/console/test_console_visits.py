@@ -32,6 +32,7 @@ def refresh(browser):
     browser.driver.execute_script("return refresh()")
 
 
+@pytest.mark.tier("long")
 def test_people_log_in_and_out(store_url, browser, monkeypatch):
     monkeypatch.setattr("rota.cli.web.access.SLOWLY", 0)
     with mounted({"/rota": Mountable(store_url, password="write", read_password="read")}) as site:
@@ -79,6 +80,7 @@ def test_a_login_needs_its_password_and_programs_need_no_login(store_url, monkey
         assert (status, "has changed nothing" in page) == (401, True)
 
 
+@pytest.mark.tier("long")
 def test_a_page_says_why_it_waits_and_moves_no_row_under_the_pointer(store_url, browser):
     driver = browser.driver
 

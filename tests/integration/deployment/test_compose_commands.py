@@ -84,6 +84,7 @@ def test_the_compose_file_has_two_schedulers_and_two_workers():
     assert [name for name, words in found.items() if words[1] == "worker"] == ["worker-1", "worker-2"]
 
 
+@pytest.mark.tier("long")
 def test_members_become_healthy_and_exit_cleanly_when_they_are_terminated(
     services, empty_store_url, broker_url, tmp_path
 ):

@@ -7,6 +7,7 @@ import re
 import shlex
 from pathlib import Path
 
+import pytest
 from servers import process
 
 from tests.conftest import BOUND, migrate_with_roles
@@ -25,6 +26,7 @@ def commands():
     return {start[0]: start[1:] for start in starts}
 
 
+@pytest.mark.tier("long")
 def test_members_are_live_but_not_ready_while_postgres_is_away(make_postgres, broker_url, tmp_path):
     server, ports = make_postgres(), [process.free_port() for _ in range(3)]
     known = commands()

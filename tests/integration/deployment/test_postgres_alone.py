@@ -41,6 +41,7 @@ def test_jobs_run_retry_die_and_are_cancelled(fleet):
     fleet.until("all messages to be settled", lambda: not fleet.value("select count(*) from rota.broker_message"))
 
 
+@pytest.mark.tier("long")
 def test_commands_reach_the_broker_and_say_what_needs_rabbitmq(store_url, tmp_path):
     with ready_fleet(store_url, "", tmp_path) as fleet:
         fleet.db.execute(

@@ -56,6 +56,7 @@ def process_one(words, folder, **env):
             outer.kill()
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("program", ["rota", "django"])
 def test_process_one_reaps_orphans_and_obeys_a_signal_during_the_import(tmp_path, program):
     (tmp_path / "large.py").write_text(LOADING)
@@ -81,6 +82,7 @@ def fleet(store_url, broker_url, tmp_path):
         yield fleet
 
 
+@pytest.mark.tier("long")
 def test_the_processes_of_a_worker_run_one_suspect_at_a_time(fleet, tmp_path):
     (tmp_path / "gated.py").write_text(GATED)
     fleet.env |= {"ROTA_APP": "gated:app", "PYTHONPATH": str(tmp_path), "GATES": str(tmp_path)}

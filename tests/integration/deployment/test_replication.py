@@ -65,6 +65,7 @@ def test_a_publication_without_history_is_no_problem(store_url):
         db.execute("drop publication jobs")
 
 
+@pytest.mark.tier("long")
 def test_with_the_remedies_a_stopped_subscriber_loses_no_row_and_continues_on_a_new_day(make_postgres):
     source = make_postgres(settings={"wal_level": "logical"}).url
     target = make_postgres(settings={"wal_retrieve_retry_interval": "100ms"}).url

@@ -126,6 +126,7 @@ def migrate(url):
         store.migrate()
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("own_schema", [True, False])
 def test_the_administrator_of_a_managed_server_can_follow_the_page(managed, own_schema):
     roles, *blocks = re.findall(r"```sql\n(.*?)```", trust.PAGE, re.DOTALL)

@@ -152,6 +152,7 @@ def test_a_blocked_worker_does_not_stall_the_scheduler_and_one_port_reports_both
         assert client.wait(blocking, 0) is None  # it has drained
 
 
+@pytest.mark.tier("long")
 def test_an_old_version_that_restarts_leaves_the_schedules_to_the_one_that_remains(shop):
     def names():
         with Client.open(shop.store) as client:
@@ -165,6 +166,7 @@ def test_an_old_version_that_restarts_leaves_the_schedules_to_the_one_that_remai
     shop.until("the schedules of the old version", lambda: names() == ["dropped", "kept"])
 
 
+@pytest.mark.tier("long")
 def test_three_workers_that_deploy_and_roll_back_run_each_tick_once(shop):
     def start(version):
         shop.env |= {"TICK": str(version), "SCHEDULES": f"only-{version}"}
@@ -211,6 +213,7 @@ def test_it_ends_with_an_error_and_stores_no_schedule_if_its_worker_cannot_start
     assert shop.value("select count(*) from rota.job") == 0
 
 
+@pytest.mark.tier("long")
 def test_it_uses_rabbitmq_and_several_processes_and_ends_if_the_members_use_another_broker(shop, broker_url):
     process = started(shop, "--processes", "2", ROTA_BROKER=broker_url)
     shop.until("two workers", lambda: len(workers_of(shop, process)) == 2)
@@ -249,6 +252,7 @@ def add(x, y):
 """
 
 
+@pytest.mark.tier("long")
 def test_it_runs_the_tasks_of_a_celery_app_and_leaves_its_beat_to_rota_apply(shop):
     (shop.logs / "tasks.py").write_text(TASKS)
     first = started(shop, "tasks:app", "--concurrency", "1")

@@ -104,6 +104,7 @@ def site(store_url, tmp_path):
         yield site
 
 
+@pytest.mark.tier("long")
 def test_under_uvicorn_each_worker_has_a_child_with_its_own_port_and_ctrl_c_drains_them(site):
     with socket.create_server(("127.0.0.1", 0)) as free:
         site.env["ROTA_METRICS"] = f"127.0.0.1:{free.getsockname()[1]}"
@@ -123,6 +124,7 @@ def test_under_uvicorn_each_worker_has_a_child_with_its_own_port_and_ctrl_c_drai
     assert "Traceback" not in site.log()
 
 
+@pytest.mark.tier("long")
 def test_a_reload_of_uvicorn_replaces_the_child(site):
     site.uvicorn("--reload")
     (first,) = site.until("a child", lambda: site.pids("scheduler"))
@@ -132,6 +134,7 @@ def test_a_reload_of_uvicorn_replaces_the_child(site):
     assert (site.result(), alive(first)) == ("second", False)
 
 
+@pytest.mark.tier("long")
 def test_the_child_of_a_script_is_restarted_and_dies_with_its_parent_although_a_fork_lives(site):
     script = site.script(f"""{JOBS}
 if __name__ == "__main__":
@@ -181,6 +184,7 @@ print("result:", app.client.wait(send.call().submit(), 120))
 GUARDED = "if __name__ == '__main__':\n    "
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize(
     ("code", "error"),
     [

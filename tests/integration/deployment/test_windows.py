@@ -50,6 +50,7 @@ def like_windows(code, *arguments, folder):
     return subprocess.run(command, cwd=folder, env=env, capture_output=True, text=True, timeout=BOUND, check=False)
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("store", ["sqlite", "postgres"])
 def test_handlers_import_and_clients_and_the_sandbox_work(store, request, tmp_path):
     url = f"sqlite:///{tmp_path}/jobs.db" if store == "sqlite" else request.getfixturevalue("store_url")
@@ -57,6 +58,7 @@ def test_handlers_import_and_clients_and_the_sandbox_work(store, request, tmp_pa
     assert done.stdout == "8\n", done.stderr
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("command", ["dev", "run", "worker", "scheduler", "top", "web"])
 def test_commands_that_need_unix_say_what_to_use_instead(command, tmp_path):
     done = like_windows("from rota.cli.main import main; main()", command, folder=tmp_path)

@@ -71,6 +71,7 @@ submit(ship.call(order_id=0), cron("0 2 * * *", tz="Europe/Paris"), name="nightl
 """
 
 
+@pytest.mark.tier("long")
 def test_a_job_exists_if_and_only_if_djangos_transaction_commits(shop):
     assert shop.run(SUBMITS).strip() == "True"
     jobs = [json.loads(line) for line in shop.rota("jobs", "--json").splitlines()]
@@ -167,6 +168,7 @@ def test_a_coroutine_that_a_sync_handler_returns_gets_a_fresh_connection(shop):
     assert [attempt for _, attempt in shop.history("in_returned_coroutine")] == [1, 1]
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("processes", ["1", "2"])
 def test_members_log_as_the_settings_say(shop, tmp_path, processes):
     log = tmp_path / "shop.log"

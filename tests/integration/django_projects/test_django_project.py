@@ -59,6 +59,7 @@ def empty(request, tmp_path):
 # Migrations, tests and settings.
 
 
+@pytest.mark.tier("long")
 def test_migrate_creates_the_tables_and_catches_up_with_later_releases(empty):
     assert "need `manage.py migrate`" in empty.manage("migrate", "--check", code=1)
     assert "Rota's tables are at version" in empty.manage("migrate")
@@ -125,6 +126,7 @@ def test_a_module_of_an_installed_app_that_cannot_be_imported_stops_the_worker(t
     assert "mail.py, line 1): fix it, or name other modules" in " ".join(output.split())
 
 
+@pytest.mark.tier("long")
 def test_the_tests_of_a_project_pass_and_leave_its_own_store_alone(empty):
     empty.manage("migrate")
     assert "\nOK" in empty.manage(
@@ -171,6 +173,7 @@ note.call("kept").submit()
     assert same or "transaction.on_commit" in output
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize(
     ("setting", "remedy"),
     [
@@ -189,6 +192,7 @@ def test_the_system_check_gives_the_remedy_for_a_setting(tmp_path, setting, reme
     assert remedy in Till(tmp_path, "postgresql://127.0.0.1:1/till").manage("check", TILL_ROTA=json.dumps(setting))
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize(
     ("setting", "remedy"),
     [
@@ -223,6 +227,7 @@ def test_the_system_check_refuses_a_key_of_the_backend_that_has_the_wrong_type(t
     assert remedy in Till(tmp_path).manage("check", "--settings=more", f"--pythonpath={tmp_path}", code=1)
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize(
     ("change", "warning"),
     [
@@ -470,6 +475,7 @@ def test_a_worker_runs_tasks_in_all_queues_of_the_backend(till):
     assert till.entries() == ["a"]
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("program", [(*DJANGO, "rota"), (forks.ROTA,)], ids=["manage.py", "rota"])
 def test_a_task_of_celery_is_sent_with_the_transaction(store_url, broker_url, tmp_path, program):
     till = Till(tmp_path, store_url)
@@ -484,6 +490,7 @@ def test_a_task_of_celery_is_sent_with_the_transaction(store_url, broker_url, tm
     assert till.entries() == ["started", "view kept kept"]
 
 
+@pytest.mark.tier("long")
 def test_celery_sends_with_the_transaction_that_is_open_and_else_needs_no_connection_of_django(empty):
     empty.manage("migrate")
     code = "c.send_group('view'); c.send_group_with_a_receiver(); c.send_without_the_orm()"
@@ -534,6 +541,7 @@ def test_a_worker_that_has_lost_its_run_cannot_commit(waiting):
     assert till.entries() == [f"by {new.pid}"]
 
 
+@pytest.mark.tier("long")
 def test_a_lost_connection_costs_no_attempt(waiting):
     till, fleet, worker, wait = waiting
     writer = "select pid from pg_stat_activity where datname = current_database() and query like 'INSERT INTO \"django_till%%'"

@@ -43,6 +43,7 @@ def members(store_url, broker_url, tmp_path):
         yield fleet
 
 
+@pytest.mark.tier("long")
 def test_200_runs_of_20_tenants_find_only_what_they_have_set(members, tmp_path):
     client, events, till = members.client, tmp_path / "events", Till(tmp_path, members.store)
     (tmp_path / "kept.py").write_text(SETTINGS)
@@ -86,6 +87,7 @@ def test_200_runs_of_20_tenants_find_only_what_they_have_set(members, tmp_path):
     assert sorted(seen) == [(f"t{n}", [f"billing t{n}"]) for n in range(100, 104)]
 
 
+@pytest.mark.tier("long")
 def test_a_pool_of_django_gets_its_connections_back_without_a_trace(members, tmp_path):
     till, pool = Till(tmp_path, members.store), 'DATABASES["default"]["OPTIONS"]["pool"] = {"min_size": 1}'
     (tmp_path / "pooled.py").write_text(SETTINGS.replace("600", "0") + pool)
@@ -97,6 +99,7 @@ def test_a_pool_of_django_gets_its_connections_back_without_a_trace(members, tmp
         assert before[:2] == [None, None]
 
 
+@pytest.mark.tier("long")
 def test_threads_that_hang_stall_nobody_and_are_reported(members):
     client, worker = members.client, members.start("worker", "hanging_app:app", "hanging_app:other")
     with pytest.raises(RunFailed, match="timeout"):

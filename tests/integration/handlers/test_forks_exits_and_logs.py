@@ -149,6 +149,7 @@ def test_sigterm_to_the_process_group_drains(own_shop, tmp_path, processes):
     assert [shop.client.wait(job, BOUND) for job in jobs] == ["through"] * len(SHAPES)
 
 
+@pytest.mark.tier("long")
 def test_a_worker_process_is_replaced_whatever_its_exit_code(own_shop):
     parent = own_shop.start("worker", "--processes", "2")
     job = own_shop.submit("ends_the_process", code=66)
@@ -157,6 +158,7 @@ def test_a_worker_process_is_replaced_whatever_its_exit_code(own_shop):
     assert own_shop.client.wait(job, BOUND) == "again"
 
 
+@pytest.mark.tier("long")
 def test_rota_dev_outlives_exits_and_forks_and_logs_in_isolated_handlers(tmp_path):
     log = tmp_path / "app.log"
     env = {name: value for name, value in os.environ.items() if not name.startswith("ROTA_")}

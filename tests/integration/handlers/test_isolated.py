@@ -137,6 +137,7 @@ def gated(tmp_path, monkeypatch):
     return GatedApp(tmp_path)
 
 
+@pytest.mark.tier("long")
 async def test_short_attempts_share_the_first_process_and_the_close_ends_one_that_still_starts(gated):
     async with pool(app="gated_app:app", size=8) as found:
         ends = asyncio.gather(*(result(found, "where") for _ in range(20)))
@@ -148,6 +149,7 @@ async def test_short_attempts_share_the_first_process_and_the_close_ends_one_tha
     assert end_soon(first, second)
 
 
+@pytest.mark.tier("long")
 async def test_the_close_lets_a_starting_process_load_the_app_and_end_by_itself(gated, monkeypatch):
     monkeypatch.setattr(isolated, "CLOSE_SECONDS", 3600.0)
     async with pool(app="gated_app:app") as found:
@@ -162,6 +164,7 @@ async def test_the_close_lets_a_starting_process_load_the_app_and_end_by_itself(
     assert end_soon(first, second)
 
 
+@pytest.mark.tier("long")
 async def test_long_attempts_get_one_new_process_after_the_other(gated, tmp_path):
     async with pool(app="gated_app:app", size=3) as found:
         ends = asyncio.gather(*(result(found, "waits", gate=str(tmp_path / "gate")) for _ in range(3)))
@@ -260,6 +263,7 @@ async def test_an_error_that_cannot_be_pickled_keeps_its_text_and_its_traceback(
         assert "in raises\n    raise ERRORS[error]" in entry["traceback"]
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("error", ["exit", "cancelled", "timeout"])
 async def test_exceptions_with_a_special_meaning_for_asyncio_fail_the_attempt(error):
     async with pool() as found:
@@ -269,6 +273,7 @@ async def test_exceptions_with_a_special_meaning_for_asyncio_fail_the_attempt(er
         assert await result(found, "echo", value=1) == 1
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("way", ["sleep", "python", "C", "program", "fork"])
 async def test_the_timeout_kills_a_handler_and_its_child_processes(tmp_path, way):
     pid_file = tmp_path / "pids"
@@ -311,6 +316,7 @@ async def test_processes_run_die_and_are_killed_with_their_sessions_as_on_macos(
         assert end_soon(*pids)
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("then", ["timeout", "cancel"])
 async def test_an_end_counts_even_if_the_worker_reads_it_late(then):
     async with pool() as found:
@@ -330,6 +336,7 @@ def peek(connection):
     return connection.recv(1000, socket.MSG_PEEK) if select.select([connection], [], [], 0)[0] else b""
 
 
+@pytest.mark.tier("long")
 async def test_the_timeout_starts_when_the_process_is_ready(tmp_path, monkeypatch):
     (tmp_path / "slow_app.py").write_text("import time; time.sleep(9)\nfrom isolated_app import app")
     monkeypatch.setattr(sys, "path", [*sys.path, str(tmp_path)])
@@ -359,6 +366,7 @@ async def test_a_cancel_during_the_start_of_a_process_does_not_break_the_pool():
         assert await result(found, "echo", value=1) == 1
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize(
     ("way", "text", "exitcode"),
     [
@@ -377,6 +385,7 @@ async def test_the_error_for_a_dead_process_says_how_it_died(way, text, exitcode
         assert await result(found, "echo", value=1) == 1
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize(
     ("module", "text"),
     [
@@ -435,6 +444,7 @@ async def test_the_worker_knows_whether_a_dead_process_had_committed(house, stor
     assert effects(house) == count
 
 
+@pytest.mark.tier("long")
 async def test_a_run_that_commits_before_its_timeout_is_completed(house, store_url):
     house.sql(isolated_app.TABLE)
     *_, begun = house.started()
@@ -500,6 +510,7 @@ def members(store_url, broker_url, tmp_path):
         yield found
 
 
+@pytest.mark.tier("long")
 def test_a_worker_runs_isolated_handlers_next_to_others(members, tmp_path):
     jobs = [members.submit("echo", value=1), members.submit("echo_later", value=1), members.submit("not_isolated")]
     printing = members.submit("where", text="printed in the process")
@@ -523,6 +534,7 @@ def test_a_worker_runs_isolated_handlers_next_to_others(members, tmp_path):
     assert end_soon(*members.pids(tmp_path / "pids"))
 
 
+@pytest.mark.tier("long")
 def test_hanging_processes_end_when_their_worker_is_killed(members, tmp_path):
     for way in ("C", "program", "sleep"):
         members.submit("hangs", way=way, pid_file=str(tmp_path / way))

@@ -67,6 +67,7 @@ def test_dashboard_and_alerts_use_only_metrics_that_exist(store_url, broker_url,
         assert read(f"{members[0]}/nothing")[0] == 404
 
 
+@pytest.mark.tier("long")
 def test_while_the_store_is_away_members_are_not_ready_but_need_no_restart(make_postgres, broker_url, tmp_path):
     database = make_postgres()
     migrate_with_roles(database.url)

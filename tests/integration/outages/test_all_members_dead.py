@@ -21,6 +21,7 @@ def fleet(store_url, broker_url, tmp_path):
         yield found
 
 
+@pytest.mark.tier("long")
 def test_status_doctor_top_and_health_check_notice_that_all_members_were_killed(fleet):
     fleet.start("scheduler")
     fleet.start("worker")

@@ -5,6 +5,7 @@ import socket
 import urllib.error
 import urllib.request
 
+import pytest
 from app import effect, flaky_effect
 from rota import Client
 from rota.sched.broker.topology import DELAY_DUE, JOBS, RUNGS, rung
@@ -44,6 +45,7 @@ def ready(port):
             return error.read().decode()
 
 
+@pytest.mark.tier("long")
 def test_a_worker_that_cannot_pass_on_or_settle_messages_says_so_everywhere(
     store_url, broker_url, management, tmp_path
 ):

@@ -4,6 +4,7 @@ import random
 import time
 from contextlib import closing
 
+import pytest
 from rota import Call, Client, Submission
 
 from tests.integration.conftest import Fleet
@@ -37,6 +38,7 @@ select exists (select from rota.watch) or exists (select from rota.late where re
 """
 
 
+@pytest.mark.tier("long")
 def test_each_late_run_is_reported_once_and_no_punctual_one_is(store_url, broker_url, tmp_path):
     (tmp_path / "race.py").write_text(APP)
     dice = random.Random(1)

@@ -54,6 +54,7 @@ def submit(fleet, *keys):
         fleet.rota("submit", "effect", "--args", f'{{"key": "{key}"}}', "--key", key)
 
 
+@pytest.mark.tier("long")
 def test_a_restored_store_runs_each_job_of_the_backup_once_and_ignores_newer_messages(
     fleet, store_url, restored_url, tmp_path
 ):

@@ -110,6 +110,7 @@ def broker(request):
     return "store" if request.param == "store" else request.getfixturevalue("broker_url")
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("broker", ["rabbitmq", repeat("store")], indirect=True)
 def test_each_connection_of_a_running_fleet_is_replaced_when_it_falls_silent(store_url, broker, tmp_path):
     with silent_fleet(store_url, broker, tmp_path) as silent:
@@ -136,6 +137,7 @@ def test_each_connection_of_a_running_fleet_is_replaced_when_it_falls_silent(sto
     }
 
 
+@pytest.mark.tier("long")
 def test_an_idle_fleet_has_six_connections_and_reports_one_that_falls_silent(store_url, tmp_path):
     with silent_fleet(store_url, "store", tmp_path) as silent:
         fleet = silent.fleet

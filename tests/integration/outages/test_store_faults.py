@@ -3,6 +3,7 @@
 import asyncio
 import json
 
+import pytest
 from rota.sched.member.settings import Settings
 from rota.sched.scheduler.service import Scheduler
 
@@ -19,6 +20,7 @@ FAILED_TWICE = "select count(*) from rota.run where jsonb_array_length(errors) >
 DEAD_OR_ALIVE = "select (select count(*) from rota.run) + (select count(*) from rota.dead)"
 
 
+@pytest.mark.tier("long")
 def test_a_full_disk_does_not_cost_a_run_its_only_attempt(fleet):
     """The handlers run in a thread, in the event loop, and in an isolated process."""
     fleet.db.execute(FULL + NO_EFFECTS)

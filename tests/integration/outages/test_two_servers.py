@@ -27,6 +27,7 @@ def until_agreed(fleet, members, but=None):
     return fleet.until("the members to agree", agreed)
 
 
+@pytest.mark.tier("long")
 def test_a_member_on_another_server_is_refused_and_one_under_another_host_name_is_not(
     store_url, broker_url, other_url, tmp_path
 ):

@@ -68,6 +68,7 @@ def test_members_and_doctor_of_a_second_store_refuse_a_vhost_until_it_is_taken_o
     assert production.start("worker").wait(BOUND) == 1
 
 
+@pytest.mark.tier("long")
 def test_stores_with_namespaces_can_share_a_vhost_and_each_gets_its_own_work(make_fleet, broker_url):
     fleets = {name: make_fleet(name, ROTA_NAMESPACE=name) for name in ("production", "staging")}
     for fleet in fleets.values():

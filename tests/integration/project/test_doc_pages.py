@@ -272,6 +272,7 @@ def test_a_shell_loads_the_settings_of_the_units(folder, owner_url, broker_url):
     assert shell.run(commands.replace("/etc/rota/", "./").replace("/opt/app/venv/bin/rota", ROTA)) == 0, shell.output()
 
 
+@pytest.mark.tier("long")
 def test_the_commands_for_rabbitmqctl_run(folder, node, owner_url, monkeypatch):
     create, _, delete = skipped("docs/guides/broker.md")
     for name, value in {**node._environment(node._load()["ports"]), "ROTA_STORE": owner_url}.items():

@@ -32,6 +32,7 @@ def browser():
         yield found
 
 
+@pytest.mark.tier("long")
 def test_the_navigation_has_every_page(site, browser):
     browser.open((site / "index.html").as_uri())
     links = browser.driver.find_elements(By.CSS_SELECTOR, ".md-sidebar--primary a")
@@ -39,6 +40,7 @@ def test_the_navigation_has_every_page(site, browser):
     assert {page.as_uri() for page in site.rglob("*.html") if page.name != "404.html"} <= listed
 
 
+@pytest.mark.tier("long")
 def test_a_reader_finds_a_page_with_the_search(site, browser):
     browser.open((site / "docs" / "guides" / "stores.html").as_uri())
     browser.press("Search")

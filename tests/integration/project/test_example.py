@@ -124,6 +124,7 @@ def engine(store):
     found.dispose()
 
 
+@pytest.mark.tier("long")
 def test_each_job_of_the_shop_runs(store, engine, members, partners):
     from orders import place_order  # noqa: PLC0415 - the fixture `members` puts it on the path
     from shop import import_products, notify  # noqa: PLC0415
@@ -181,6 +182,7 @@ def installed(folder):
     return False
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("store", ["servers"], indirect=True)
 def test_django_and_node_submit_jobs(store, members, partners):
     with Client.open(store) as client, psycopg.connect(store, autocommit=True) as database:

@@ -35,6 +35,7 @@ async def test_async_tests_are_run() -> None:
     assert asyncio.get_running_loop().is_running()
 
 
+@pytest.mark.tier("long")
 def test_the_tests_of_an_xdist_group_run_in_one_process(tmp_path: Path) -> None:
     (tmp_path / "test_group.py").write_text(
         "import os, pathlib, pytest\n"

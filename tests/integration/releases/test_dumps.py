@@ -113,6 +113,7 @@ def test_the_store_of_a_release_migrates_and_its_jobs_run(restored, broker_url, 
             until(lambda: len(runs("buffer_all")) == TICKS and len(runs("buffer_one")) > 2, "the ticks")
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("restored", [each for each in DUMPS if each.startswith("0.7.0")], indirect=True)
 def test_the_command_names_each_migration_that_it_runs(restored):
     first, again = (CliRunner().invoke(command_line, ["migrate", "--store", restored]).stderr for _ in range(2))

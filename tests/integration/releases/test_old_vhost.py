@@ -58,6 +58,7 @@ def vhost(broker_url):
         yield found
 
 
+@pytest.mark.tier("long")
 def test_a_migration_of_the_first_schema_moves_the_waiting_commands_in_their_order(
     empty_store_url, broker_url, tmp_path, vhost
 ):

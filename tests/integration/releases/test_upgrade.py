@@ -139,6 +139,7 @@ def stop(member):
     assert member.wait(BOUND) == 0
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("release", ["old_release", "previous_release"])
 def test_released_migrations_keep_their_effect_and_their_members_refuse_the_later_ones(release, request, make_database):
     folder = request.getfixturevalue(release)
@@ -214,6 +215,7 @@ def test_a_client_of_the_previous_release_fails_and_stores_nothing(previous_rele
         assert all_rows(client.store) == before
 
 
+@pytest.mark.tier("long")
 def test_each_fact_moves_to_its_own_place(old_release, url):
     old = partial(run_step, old_release, moved_facts, url)
     ids = old("fill")
@@ -235,6 +237,7 @@ with Client.open(sys.argv[1]) as client:
 """
 
 
+@pytest.mark.tier("long")
 def test_a_batch_that_old_members_have_begun_ends_after_an_upgrade_with_a_stop(old_release, old_fleet):
     fleet = old_fleet
     members = start(fleet)

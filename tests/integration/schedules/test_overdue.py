@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from rota import Client, every
 from rota.sched.model.job import Call
 
@@ -9,6 +10,7 @@ from tests.integration.console.test_console import console_of
 from tests.integration.monitoring.test_metrics_and_health import read
 
 
+@pytest.mark.tier("long")
 def test_a_schedule_that_fails_is_overdue_until_a_run_succeeds(fleet):
     def overdue():
         return [each["name"] for each in fleet.status()["overdue"]]

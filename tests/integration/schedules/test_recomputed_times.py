@@ -6,6 +6,7 @@ import json
 import os
 from datetime import datetime
 
+import pytest
 from app import effect
 from rota import Client, cron, every
 
@@ -20,6 +21,7 @@ where name = 'often'
 """
 
 
+@pytest.mark.tier("long")
 def test_a_scheduler_applies_newer_zone_rules_and_notices_a_clock_that_was_set_back(store_url, broker_url, tmp_path):
     with fleet_on(store_url, broker_url, tmp_path) as fleet, Client.open(store_url) as client:
         client.submit(effect.call(key="k"), cron("0 9 1 7 *", tz="Europe/Paris"), name="yearly")

@@ -133,6 +133,7 @@ def test_a_sender_that_cannot_encrypt_is_refused(fleet):
     assert TEXT not in dump(fleet)
 
 
+@pytest.mark.tier("long")
 def test_a_job_waits_for_a_worker_with_its_key_and_a_file_is_stored_once(fleet, monkeypatch, tmp_path):
     (rows := tmp_path / "rows.csv").write_text(f"phrase\n{TEXT}\nanother\n")
     assert "stored 2 jobs" in fleet.rota("submit", "use", "--file", str(rows))

@@ -230,6 +230,7 @@ def test_a_key_of_another_job_is_found_before_anything_is_stored(each_shop, monk
     assert each_shop.submit("invoice_id,key\n1,a\n9,b\n", "bill").stdout == "stored 1 job, 1 already stored\n"
 
 
+@pytest.mark.tier("long")
 def test_memory_does_not_grow_with_the_file(shop, monkeypatch, tmp_path):
     def peak(rows):
         (tmp_path / "jobs.csv").write_text("invoice_id,customer\n" + "".join(f"{n},{rows:0400}\n" for n in range(rows)))

@@ -43,6 +43,7 @@ def result(fleet, job):
         return client.get(job).history[0]["result"]
 
 
+@pytest.mark.tier("long")
 def test_each_type_arrives_in_sync_async_and_isolated_handlers(fleet):
     with Client.open(fleet.store) as client:
         jobs = [client.submit(handler.call(**VALUES)).id for handler in HANDLERS]
@@ -50,6 +51,7 @@ def test_each_type_arrives_in_sync_async_and_isolated_handlers(fleet):
         assert result(fleet, job) == ARRIVED
 
 
+@pytest.mark.tier("long")
 def test_a_result_that_follows_a_block_arrives_with_its_type(fleet):
     with Client.open(fleet.store) as client:
         jobs = client.submit_many(handler.call() for handler in typed_app.ORDERS)

@@ -89,6 +89,7 @@ def test_a_run_that_kills_workers_takes_no_neighbour_with_it(fleet):
     assert (found["returns"], found["kills_its_worker"][0][0]) == ([["succeeded", 1]] * 10, "dead")
 
 
+@pytest.mark.tier("long")
 def test_workers_share_the_long_runs_of_a_bundle_and_a_drain_hands_them_back(fleet):
     fleet.env |= {"ROTA_CONCURRENCY": "2", "ROTA_DRAIN_TIMEOUT": "6"}
     publish(fleet, calls(*["waits"] * 4))
@@ -101,6 +102,7 @@ def test_workers_share_the_long_runs_of_a_bundle_and_a_drain_hands_them_back(fle
     assert fleet.value("select max(attempt) from rota.run") == 1
 
 
+@pytest.mark.tier("long")
 def test_a_backlog_travels_in_bundles_until_workers_report_long_runs(fleet):
     del fleet.env["ROTA_BUNDLE"]
     publish(fleet, calls(*["hangs"] * 200), expected=4)

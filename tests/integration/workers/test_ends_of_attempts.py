@@ -93,6 +93,7 @@ def jobs(request, store_url, broker_url, tmp_path):
         yield Jobs(fleet, client, request.param, notes)
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("by", ["itself", "a user", "a drain", "a kill"])
 def test_the_outcome_is_that_of_a_plain_job_and_no_effect_follows_the_next_job(jobs, by):
     worker = jobs.fleet.start("worker", "--concurrency", "4" if jobs.kind == "process" else "16")
@@ -134,6 +135,7 @@ def test_a_limit_waits_for_a_thread_that_was_left_after_the_commit(jobs):
     assert "first" not in notes[notes.index("second") :]
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("jobs", ["process"], indirect=True)
 def test_an_isolated_process_keeps_its_loop_running_for_what_an_async_handler_has_left(jobs):
     jobs.fleet.start("worker", "--concurrency", "2")
@@ -145,6 +147,7 @@ def test_an_isolated_process_keeps_its_loop_running_for_what_an_async_handler_ha
         assert notes[: notes.index(f"after {way}")].count(way) == 51
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize(
     "way",
     [

@@ -44,6 +44,7 @@ def functions(error):
     return re.findall(r'^  File ".*", line \d+, in (.*)$', error["traceback"], re.MULTILINE)
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize(
     ("handler", "way", "kind", "stack"),
     [
@@ -95,6 +96,7 @@ def test_an_isolated_run_gets_no_line_of_what_an_earlier_run_has_left_behind(fai
     assert failing.log_of(failing.worker).count("for the first tenant\n") == 3
 
 
+@pytest.mark.tier("long")
 def test_each_of_200_runs_at_once_keeps_its_own_lines(failing):
     calls = [Call(f"crowd_{'task' if n % 2 else 'thread'}", {"n": n}, "failing") for n in range(200)]
     for n, job in enumerate(failing.client.submit_many(calls)):
@@ -116,6 +118,7 @@ def test_on_dead_gets_the_log(failing):
     assert run["result"] == ["failing by exception"]
 
 
+@pytest.mark.tier("long")
 def test_the_setting_switches_logs_off_but_not_stacks(store_url, broker_url, tmp_path):
     with closing(Failing(store_url, broker_url, tmp_path, ROTA_ATTEMPT_LOG="off")) as failing:
         jobs = [failing.submit("thread", way="exception"), failing.submit("process", timeout=1, way="timeout")]

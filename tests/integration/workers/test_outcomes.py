@@ -265,6 +265,7 @@ def until_set_ready(outcomes, channel, name):
     outcomes.until("the delivery limit", lambda: outcomes.value(ready, first, outcomes.ids[name]) or give_back())
 
 
+@pytest.mark.tier("long")
 def test_a_run_survives_the_delivery_limit_of_its_queue(outcomes, management, node_url):
     """An operator's policy sets the limit, and a consumer returns the message until it exceeds the limit."""
     vhost = node_url.rpartition("/")[2]

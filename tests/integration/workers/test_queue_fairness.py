@@ -32,6 +32,7 @@ def ended(fleet, queue):
     return fleet.value("select count(*) from rota.history where queue = %s", queue)
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("seconds", [0.1, 0.8])
 def test_a_queue_with_many_jobs_does_not_hold_up_another(fair, seconds):
     submit(fair, "a", seconds, 50)

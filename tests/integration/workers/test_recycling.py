@@ -69,6 +69,7 @@ def leaky(store_url, broker_url, tmp_path):
 shapes = pytest.mark.parametrize("shape", ["thread", "process"])
 
 
+@pytest.mark.tier("long")
 @shapes
 def test_a_replaced_process_finishes_its_long_run_whatever_the_drain_time(leaky, shape):
     leaky.work("--max-runs", "1", "--drain-timeout", "0.01s")
@@ -84,6 +85,7 @@ def test_a_replaced_process_finishes_its_long_run_whatever_the_drain_time(leaky,
     leaky.until("the end of the old process", lambda: not alive(old))
 
 
+@pytest.mark.tier("long")
 @shapes
 def test_a_process_that_leaks_is_replaced_but_serves_until_a_successor_can_start(leaky, shape):
     leaky.work("--max-memory", "250MB")
@@ -109,6 +111,7 @@ def test_a_retired_process_still_obeys_a_cancel(leaky):
     leaky.until("the end of the old process", lambda: not alive(old))
 
 
+@pytest.mark.tier("long")
 def test_a_stop_drains_the_retired_processes_too(leaky):
     leaky.work("--max-runs", "1", "--drain-timeout", "1h")
     job = leaky.submit("waits_thread")
@@ -120,12 +123,14 @@ def test_a_stop_drains_the_retired_processes_too(leaky):
     assert leaky.client.wait(job, BOUND) == leaky.begun()
 
 
+@pytest.mark.tier("long")
 def test_a_thread_of_the_app_cannot_keep_a_retired_process_alive(leaky):
     leaky.work("--max-runs", "1", "--drain-timeout", "1s")
     old = leaky.result("leaves_a_thread_thread")
     leaky.until("the end of the old process", lambda: not alive(old))
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("processes", [1, 2])
 def test_one_port_counts_all_processes_and_has_the_metrics_of_the_app(leaky, processes):
     leaky.work("--processes", str(processes), metrics=True)
@@ -145,6 +150,7 @@ def test_one_port_counts_all_processes_and_has_the_metrics_of_the_app(leaky, pro
     leaky.until("readiness", lambda: {read(f"{port}/ready")[0] for port in leaky.ports()} == {200})
 
 
+@pytest.mark.tier("long")
 @shapes
 def test_counters_keep_the_counts_of_processes_that_were_replaced_or_killed(leaky, shape):
     leaky.work("--max-runs", "2", metrics=True)

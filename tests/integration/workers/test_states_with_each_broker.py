@@ -49,6 +49,7 @@ create trigger died after insert on rota.dead for each row execute function publ
 """Lets the store record every state, however short it is."""
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("broker", ["rabbitmq", "local"])
 def test_a_job_goes_through_the_same_states_with_each_broker(store_url, broker, request):
     where = "local:" if broker == "local" else request.getfixturevalue("broker_url")

@@ -45,6 +45,7 @@ async def read(client, job, dice, resets):
                 break
 
 
+@pytest.mark.tier("long")
 def test_readers_that_reconnect_end_up_with_the_values_of_their_runs_although_workers_are_killed(fleet):
     dice, resets = random.Random(118), []
     handlers = [streams_app.apart, *[streams_app.in_turn, streams_app.side_by_side] * 100][:200]

@@ -50,6 +50,7 @@ async def follow(job: str, request: Request):
 """
 
 
+@pytest.mark.tier("long")
 @pytest.mark.xdist_group("browser")
 def test_a_browser_follows_a_run_across_responses_and_an_open_stream_lets_uvicorn_stop(site):
     script = re.search(r"```js\n(.*?)```", GUIDE, re.DOTALL)[1].replace("source.close();", "")

@@ -82,6 +82,7 @@ def test_a_cancel_ends_only_its_own_job_and_a_timeout_stops_the_call(fleet):
     assert fleet.notes()[-1][0] == "stopped"
 
 
+@pytest.mark.tier("long")
 def test_a_kill_after_sigterm_is_no_crash_so_the_jobs_share_their_next_call(fleet):
     fleet.hold.touch()
     worker = fleet.start("worker", "--drain-timeout", "1h")

@@ -32,6 +32,7 @@ def fleet(store_url, broker_url, pooler, tmp_path):
         yield fleet
 
 
+@pytest.mark.tier("long")
 def test_the_transactions_of_all_workers_leave_a_server_connection_free(fleet):
     for _ in range(2):
         fleet.start("worker")
@@ -54,6 +55,7 @@ def test_the_transactions_of_all_workers_leave_a_server_connection_free(fleet):
     assert fleet.value("select max(attempt + losses) from rota.history") == 1
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("losses", [0, 2])
 def test_a_worker_that_lacked_a_connection_takes_back_the_loss_of_its_runs(fleet, pooler, tmp_path, losses):
     """After two real losses, the sweep has declared the run poison."""

@@ -67,6 +67,7 @@ def test_a_write_that_waits_for_a_lock_holds_up_no_other_run_and_no_drain(fleet)
     assert fleet.value("select attempt from rota.history where handler = 'add'") == 1
 
 
+@pytest.mark.tier("long")
 def test_an_import_writes_each_row_once_through_kills_and_redrives(fleet):
     fleet.start("worker")
     fleet.until_working()

@@ -103,6 +103,7 @@ FAULTS = {
 }
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.__name__)
 def test_a_store_with_a_fault_fails_the_test_that_names_it(fault, tmp_path):
     test = getattr(conformance, FAULTS[fault])

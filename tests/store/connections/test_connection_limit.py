@@ -97,6 +97,7 @@ CALLS = {
 }
 
 
+@pytest.mark.tier("long")
 @on_servers
 @pytest.mark.parametrize("call", CALLS)
 async def test_a_run_waits_for_a_connection_and_the_process_names_the_cause(place, worker, taken, call, monkeypatch):

@@ -157,6 +157,7 @@ def gives_up(request):
     return raised.value.late
 
 
+@pytest.mark.tier("long")
 @on_servers
 def test_a_client_keeps_its_timeout_if_the_server_is_silent(url, opened):
     with Relay(url) as relay, opened(relay.url, timeout=1) as ask:
@@ -261,6 +262,7 @@ assert [os.wait()[1], os.wait()[1]] == [0, 0]
 """
 
 
+@pytest.mark.tier("long")
 @on_every_store
 @pytest.mark.parametrize("state", ["open", "closed", "busy", "async"])
 def test_each_job_of_a_parent_and_its_forked_children_is_stored(url, state):

@@ -85,6 +85,7 @@ def with_database(url, like):
     return url
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize(("place", "other"), [("postgres", "primary"), ("mariadb", "mariadb")], indirect=["place"])
 def test_a_check_that_reaches_another_server_cuts_nothing(place, other, own_servers, monkeypatch, caplog):
     elsewhere, asked = with_database(own_servers(other).url, place.url), count_questions(monkeypatch)
@@ -94,6 +95,7 @@ def test_a_check_that_reaches_another_server_cuts_nothing(place, other, own_serv
     assert {str(wait.failure) for _, waits in asked for _, wait in waits} == {"another server answers at its address"}
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("other", ["primary", "standby"])
 def test_a_session_of_another_server_with_the_same_process_id_is_not_ended(other, own_servers):
     elsewhere = own_servers(other).url
@@ -119,6 +121,7 @@ def test_a_name_with_two_addresses_is_checked_at_the_address_of_the_connection(s
         assert watch.server.working([watch.session]) == [False]
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("name", ["first", "mariadb"])
 def test_a_connection_that_is_silent_since_a_restart_gets_the_shorter_deadline(name, own_servers):
     server = own_servers(name)
@@ -149,6 +152,7 @@ def test_a_session_that_a_pooler_has_given_to_another_program_is_not_ended(place
             assert each.execute("select 1").fetchone() == (1,)
 
 
+@pytest.mark.tier("long")
 @on_servers
 def test_logins_that_hang_cut_nothing_while_another_connection_works(place, monkeypatch, caplog):
     asked, stop = count_questions(monkeypatch), threading.Event()
@@ -180,6 +184,7 @@ def test_a_check_waits_for_its_login_as_long_as_the_url_allows(place, monkeypatc
         assert (watch.server.working([watch.session]), watch.timeout) == ([False], BOUND)
 
 
+@pytest.mark.tier("long")
 @on_servers
 @FORMS
 async def test_a_request_that_a_tunnel_still_holds_is_not_cut_off(place, form, monkeypatch, caplog):

@@ -89,6 +89,7 @@ def count_questions(monkeypatch):
     return asked
 
 
+@pytest.mark.tier("long")
 @on_each_way
 @pytest.mark.parametrize("server_too", [False, True])
 async def test_writes_commit_over_a_new_connection(place, relay, worker, server_too, caplog):
@@ -120,6 +121,7 @@ async def test_writes_commit_once_if_their_connection_falls_silent_in_the_middle
     assert (place.sql("select cents from charge"), worker.states([ctx])) == ([1], ["succeeded"])
 
 
+@pytest.mark.tier("long")
 @on_each_way
 @FORMS
 async def test_a_silent_transaction_spends_no_attempt_and_keeps_no_lock(place, relay, worker, form):
@@ -133,6 +135,7 @@ async def test_a_silent_transaction_spends_no_attempt_and_keeps_no_lock(place, r
     assert place.sql("select cents from charge") == [1]
 
 
+@pytest.mark.tier("long")
 @on_each_way
 @FORMS
 async def test_a_transaction_begins_on_a_new_connection_if_the_pool_has_a_silent_one(place, relay, worker, form):
@@ -143,6 +146,7 @@ async def test_a_transaction_begins_on_a_new_connection_if_the_pool_has_a_silent
     assert place.charges() == [1, 2]
 
 
+@pytest.mark.tier("long")
 @on_each_way
 @FORMS
 async def test_a_long_statement_is_not_cut_off(place, worker, form, monkeypatch, caplog):
@@ -178,6 +182,7 @@ def test_a_client_sends_its_request_again_on_a_new_connection(place, relay):
         assert client.status().jobs["scheduled"] == 0
 
 
+@pytest.mark.tier("long")
 @on(POSTGRES, MARIADB)
 @FORMS
 async def test_a_transaction_ends_if_the_whole_server_falls_silent(relay, worker, form, monkeypatch):

@@ -114,6 +114,7 @@ class Cell:
         return bool(self.begin())
 
 
+@pytest.mark.tier("long")
 @on_every_store
 @pytest.mark.parametrize(
     ("way", "once"),

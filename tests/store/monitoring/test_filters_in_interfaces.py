@@ -198,6 +198,7 @@ def top(client, which, *keys):
     return [line.plain for line in view.lines(200, 20)]
 
 
+@pytest.mark.tier("long")
 @on(POSTGRES, repeat("mariadb"), "sqlite")  # test_filters_in_stores.py has each filter on each store
 @pytest.mark.parametrize("name", RUN_FILTERS)
 def test_a_filter_selects_the_same_everywhere(place, client, name, tmp_path):
@@ -240,6 +241,7 @@ def redrive_over_amqp(client, which):
     return client._do(command(client.store))
 
 
+@pytest.mark.tier("long")
 @on_every_store
 @pytest.mark.parametrize("which", [{"tenant": "acme"}, {"arg": {"n": "1"}}, {"error": "user 1"}], ids=min)
 def test_a_button_takes_only_the_runs_that_its_row_counts(place, client, which):

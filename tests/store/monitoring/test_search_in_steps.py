@@ -78,6 +78,7 @@ def whole(client, kind, state, which):
     return list(method(state="dead" if kind == "dead" else state, **more, **which))
 
 
+@pytest.mark.tier("long")
 @on(POSTGRES, repeat("mariadb"), "sqlite")
 def test_the_steps_of_a_search_have_each_row_of_the_list_once(place, client):
     fill(place.house, client)

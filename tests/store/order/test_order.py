@@ -384,6 +384,7 @@ def test_an_added_member_that_would_wait_for_its_own_batch_is_refused(last_key):
     assert ["could close a cycle" in reason for reason in dead] == [True] * bool(last_key)
 
 
+@pytest.mark.tier("long")
 @on(POSTGRES)
 def test_many_submits_in_one_transaction_keep_their_order_and_seldom_update_their_lines(line):
     line.house.run(line.house.store.announce(rows_of(app), ["default"]))

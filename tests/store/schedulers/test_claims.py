@@ -193,6 +193,7 @@ async def test_a_scheduler_that_lost_its_connection_listens_again_and_reads_all_
         await watch.keep_busy(1)
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("when", [Once(), Schedule(every=0.5)], ids=["once", "schedule"])
 @pytest.mark.parametrize("how", ["unheard", "shallow"])
 async def test_a_job_submitted_in_a_long_transaction_is_found(how, when, house, store_url, other, request):

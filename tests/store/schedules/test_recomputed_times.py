@@ -160,6 +160,7 @@ async def mend(house):
     )
 
 
+@pytest.mark.tier("long")
 async def test_schedules_and_retries_do_not_wait_after_the_clock_was_a_day_ahead(year):
     """Without `follow_clock` (sched/store/postgres/upkeep/clock_changes.py) all of them wait for a day."""
     house, clock = year.house, year.clock

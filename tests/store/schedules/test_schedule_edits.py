@@ -92,6 +92,7 @@ async def test_each_tick_runs_once_despite_changes_at_any_time(year, seed):
     assert year.clock.sql(early) == [(0,)]
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("overlap", ["skip", "wait", "cancel_other"])
 async def test_changes_neither_lose_a_tick_nor_make_runs_overlap(year, overlap):
     """Without the gate of the job in `gates` (sched/store/postgres/fragments.py) a tick that waits for its jitter overlaps a live run."""

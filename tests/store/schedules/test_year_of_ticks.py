@@ -152,6 +152,7 @@ def expected(ticks: list[datetime], misfire: str, overlap: str) -> tuple[set[dat
     return {tick for stretch in missed for tick in stretch} - run | late_then, during if overlap == "skip" else set()
 
 
+@pytest.mark.tier("long")
 async def test_every_tick_of_a_year_runs_or_is_skipped_with_a_reason(year):
     """Without `moved` of ADVANCE (sched/store/postgres/jobs/fire_schedules.py) ticks are repeated, and without `skipped` they are missing."""
     jobs: dict[str, tuple[str, str, str]] = {}

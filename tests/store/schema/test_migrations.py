@@ -36,6 +36,7 @@ def schema_of(url):
         return connection.execute(COLUMNS).fetchall(), options
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("version", OLDER)
 def test_an_upgraded_schema_equals_a_new_one(empty_store_url, store_url, version):
     with psycopg.connect(empty_store_url) as connection:

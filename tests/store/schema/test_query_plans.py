@@ -157,6 +157,7 @@ def test_hot_statements_use_their_indexes_on_a_full_store(house, keys):
         assert not plan.scanned_whole() & {"job", "run"}
 
 
+@pytest.mark.tier("long")
 def test_a_poll_of_many_queues_reads_the_lanes_only_of_those_with_rows(house, keys):
     member = house.join()
     house.sql("insert into rota.queue (name) select 'mail' union select 'q' || n from generate_series(1, 50) n")
@@ -191,6 +192,7 @@ def test_the_search_for_unused_queues_reads_no_jobs_of_other_queues(house):
     assert plan.buffers < 5 * PARTITIONS  # one index lookup for each lane
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize(
     "state",
     [
@@ -280,6 +282,7 @@ def test_no_index_covers_columns_that_every_attempt_changes(house):
     assert set(re.findall(r"[a-z]+_at", conditions)) == {"ready_at", "expires_at"}
 
 
+@pytest.mark.tier("long")
 def test_the_backlog_of_a_capped_queue_does_not_slow_down_other_queues(house):
     member = house.join()
     house.sql("insert into rota.queue (name) values ('mail'), ('capped')")
@@ -431,6 +434,7 @@ def test_outdated_statistics_do_not_stall_sweeps(house):
     assert done.requeued + done.adopted == sweeping.PORTION
 
 
+@pytest.mark.tier("long")
 def test_claims_skip_dead_rows_that_an_old_snapshot_keeps(house, store_url, monkeypatch):
     """Without the low watermarks in POLL, CLAIM and READY (sched/store/postgres/jobs/claim.py) each one reads all dead rows."""
     monkeypatch.setattr(pacing, "DEEP", timedelta(seconds=0))

@@ -49,6 +49,7 @@ async def cancel(ctx, booking):
     task.cancel()
 
 
+@pytest.mark.tier("long")
 @on_every_store
 @pytest.mark.parametrize("way", [timeout, wait_for, failed_group, cancel])
 def test_the_children_are_cancelled_before_the_next_step(shop, day, way):

@@ -44,6 +44,7 @@ def refund(names, effects, *, awaited=False):
     return app_of(aflow if awaited else flow)
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("awaited", [False, True])
 @pytest.mark.parametrize("seed", range(12))
 def test_after_a_random_deploy_each_run_keeps_its_path_or_stops_as_the_check_has_said(seed, awaited):

@@ -93,6 +93,7 @@ def test_a_child_that_ends_before_its_parent_sleeps_wakes_it(shop, day):
     assert shop.client.get(children(shop, job)[0]).history[0]["tenant"] == "acme"
 
 
+@pytest.mark.tier("long")
 @on_every_store
 def test_a_redrive_of_the_parent_redrives_its_dead_children_at_all_depths(shop, day):
     def middle(ctx: Context):
@@ -181,6 +182,7 @@ def test_a_caller_can_get_all_outcomes(shop, day):
     assert not list(shop.client.dead())
 
 
+@pytest.mark.tier("long")
 @on_two
 @pytest.mark.parametrize(("deep", "end"), [(False, "succeeded"), (False, "cancelled"), (True, "cancelled")])
 def test_a_timeout_does_not_refund_an_order_that_a_child_is_still_shipping(shop, day, deep, end):
@@ -622,6 +624,7 @@ def dead_runs(shop, **which):
     return [RunKey(run["job_id"], run["scheduled_for"]) for run in shop.client.dead(**which)]
 
 
+@pytest.mark.tier("long")
 @on_two
 @pytest.mark.parametrize("portion", [1, 500])
 @pytest.mark.parametrize("way", ["max_redrives", "named", "limit", "from_step"])
@@ -679,6 +682,7 @@ def test_dead_children_are_due_with_their_parent_and_its_timeout_counts_from_the
     assert "4 more dead children go with these runs: each is due with its parent" in capsys.readouterr().err
 
 
+@pytest.mark.tier("long")
 @on_two
 @pytest.mark.parametrize("other", ["earlier", "later", "needed", "sibling"])
 def test_a_rate_lets_no_call_time_out_behind_another_run_of_the_redrive(shop, day, other):
@@ -716,6 +720,7 @@ def test_a_rate_lets_no_call_time_out_behind_another_run_of_the_redrive(shop, da
     assert (done.left, shop.client.wait(job, 0), dead_runs(shop)) == ({}, 1, [])
 
 
+@pytest.mark.tier("long")
 @on_every_store
 @pytest.mark.parametrize(
     ("portion", "named", "needs"), [(500, None, False), (1, None, True), (1, "up", False), (1, "down", False)]
@@ -857,6 +862,7 @@ def test_a_dry_run_with_a_rate_counts_a_child_that_died_after_its_parent_as_the_
         assert ([key.job_id for key in done.runs], len(done.children), done.left) == ([job.id], 1, {})
 
 
+@pytest.mark.tier("long")
 @on_two
 @pytest.mark.parametrize("way", ["caught", "returned", "outside"])
 def test_a_redrive_from_a_step_does_not_drop_the_undoing_that_a_child_owes(shop, day, way):
@@ -964,6 +970,7 @@ def test_a_child_is_not_redriven_while_its_live_parent_acts_on_its_error(shop, d
     assert (refused, shop.calls) == (["being_handled", "show"], [1])
 
 
+@pytest.mark.tier("long")
 @on_two
 @pytest.mark.parametrize("rate", [None, 1])
 def test_a_redrive_reports_the_children_that_have_to_stay_dead(shop, day, rate):

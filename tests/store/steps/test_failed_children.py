@@ -47,6 +47,7 @@ def remedy(shop, job):
     return next(each.remedy for each in shop.client.explain(job) if each.code == "dead")
 
 
+@pytest.mark.tier("long")
 @on_every_store
 @pytest.mark.parametrize("way", ["cancelled", "discarded", "returned", "timed out", "dead"])
 def test_nothing_below_a_failed_child_ships_after_the_refund(shop, middle, way):
@@ -71,6 +72,7 @@ def test_the_refund_waits_for_the_running_child_of_a_cancelled_child(shop, middl
     assert settle(shop, 5) == ["succeeded"]
 
 
+@pytest.mark.tier("long")
 @on_two
 @pytest.mark.parametrize("early", [False, True])
 def test_a_plain_redrive_finishes_a_child_that_has_died_before_its_own_child(shop, middle, early):
@@ -103,6 +105,7 @@ def test_a_child_that_needs_a_dead_job_does_not_ship_after_the_refund(shop, day)
     assert finish(shop) == [2, "refund", 2]
 
 
+@pytest.mark.tier("long")
 @on_every_store
 @pytest.mark.parametrize("way", ["timed_out", "cancelled"])
 @pytest.mark.parametrize("failing", [(), (1,)])
@@ -124,6 +127,7 @@ def test_a_redrive_keeps_the_class_of_the_error(shop, day, way, failing):
     assert shop.client.wait(job, 0) == [way == "timed_out", way]
 
 
+@pytest.mark.tier("long")
 @on_two
 @pytest.mark.parametrize("way", ["plain", "wrapped", "group", "nested", "returned"])
 @pytest.mark.parametrize("end", ["unstarted", "keyed", "halfway", "discarded", "committed", "dead"])
@@ -170,6 +174,7 @@ def test_explain_offers_only_a_redrive_that_is_safe_and_works(shop, way, end):  
         assert (finish(shop), shop.client.get(job).state) == (["pack"], "succeeded")
 
 
+@pytest.mark.tier("long")
 @on_two
 @pytest.mark.parametrize("undone", [False, True])
 def test_explain_follows_a_shared_child_to_both_dead_parents(shop, day, undone):
@@ -242,6 +247,7 @@ def test_a_repeated_redrive_does_not_run_a_child_again_through_its_parent(shop, 
     assert finish(shop) == [2, 2]
 
 
+@pytest.mark.tier("long")
 @on_every_store
 @pytest.mark.parametrize("way", ["direct", "through a waiter", "through a parent", "through a part", "own", "diamond"])
 def test_a_blocked_child_does_not_ship_after_its_parent_has_returned(shop, day, way):
@@ -266,6 +272,7 @@ def test_a_blocked_child_does_not_ship_after_its_parent_has_returned(shop, day, 
     assert finish(shop) == {"own": [2], "diamond": [2], "through a waiter": [2, 2, 3]}.get(way, [2, 2])
 
 
+@pytest.mark.tier("long")
 @on_every_store
 @pytest.mark.parametrize("locked", [False, True])
 def test_a_parent_waits_again_for_a_child_whose_needed_job_was_redriven(shop, day, monkeypatch, locked):
@@ -317,6 +324,7 @@ def test_a_failed_call_spares_a_member_with_a_key_because_others_may_rely_on_it(
     assert finish(shop) == ["refund", 3]
 
 
+@pytest.mark.tier("long")
 @on_two
 @pytest.mark.parametrize("way", ["repeated key", "regardless"])
 def test_a_redrive_starts_no_part_of_a_call_that_its_parent_has_given_up(shop, day, way):

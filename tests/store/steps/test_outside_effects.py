@@ -249,6 +249,7 @@ def test_an_error_that_first_comes_at_a_resume_refunds_no_shipped_order(shop, da
     assert (shop.client.get(job).state, shop.calls) == ("succeeded", ["ship"])
 
 
+@pytest.mark.tier("long")
 @on_servers
 @pytest.mark.parametrize("way", ["own connection", "client", "ctx"])
 def test_only_a_refund_on_another_connection_survives_the_rollback_of_a_block(shop, day, way):

@@ -141,6 +141,7 @@ class Rounds:
         self.client.close()
 
 
+@pytest.mark.tier("long")
 @on_every_store
 @pytest.mark.parametrize("loop", LOOPS)
 def test_no_random_program_takes_another_path(place, loop, monkeypatch):

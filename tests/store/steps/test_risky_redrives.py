@@ -116,6 +116,7 @@ def outage(shop, flow):
     return job
 
 
+@pytest.mark.tier("long")
 @on_two
 @pytest.mark.parametrize(
     "saga",
@@ -162,6 +163,7 @@ def test_a_parent_that_waits_for_a_retry_protects_the_child_that_it_has_undone(s
     assert [*shop.client.redrive(everything=True).kinds.values()] == ["risky"]
 
 
+@pytest.mark.tier("long")
 @on_every_store
 @pytest.mark.parametrize("depth", [1, 2])
 @pytest.mark.parametrize("first", ["parent", "child"])
@@ -352,6 +354,7 @@ def test_a_redrive_asks_if_the_childs_own_on_dead_may_have_undone_the_saga(shop,
     assert (len(done.runs), len(done.children)) == (1, 1)
 
 
+@pytest.mark.tier("long")
 @on_every_store
 @pytest.mark.parametrize("way", ["except", "return_exceptions"])
 @pytest.mark.parametrize("levels", [1, 2])

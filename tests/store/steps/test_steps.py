@@ -169,6 +169,7 @@ def test_signals_can_come_early_twice_and_in_a_transaction_and_each_is_taken_onc
         signal("nobody", "a")
 
 
+@pytest.mark.tier("long")
 @on(POSTGRES)
 def test_a_resume_reads_a_thousand_steps_in_one_go(shop, monkeypatch):
     def long(ctx: Context):

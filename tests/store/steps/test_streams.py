@@ -321,6 +321,7 @@ def test_a_run_whose_stream_is_full_is_dead_even_if_it_catches_the_error(shop, m
     assert "limit of 40 bytes" in shop.client.get(job).dead[0]["reason"]
 
 
+@pytest.mark.tier("long")
 @on(POSTGRES)
 def test_a_thousand_readers_share_one_connection_through_an_outage_and_their_own_cancels(shop):
     def speaks(ctx: Context):

@@ -172,6 +172,7 @@ def test_a_submit_sees_what_has_happened_since_the_snapshot_of_its_transaction(p
     assert len(house.find("run")) == 1
 
 
+@pytest.mark.tier("long")
 @on_servers
 @pytest.mark.parametrize("on_conflict", ["refuse", "keep", "replace"])
 def test_callers_with_different_keys_never_wait_for_each_other(place, client, on_conflict):
@@ -267,6 +268,7 @@ def in_every_state(house, client, scheduler, worker, prefix):
     return [*keys, f"{prefix} later", f"{prefix} new"], running, [dispatches[job] for job in ids[2:]]
 
 
+@pytest.mark.tier("long")
 @on_servers
 @pytest.mark.parametrize("on_conflict", ["refuse", "keep", "replace"])
 def test_an_open_transaction_holds_up_no_other_job(place, client, on_conflict):

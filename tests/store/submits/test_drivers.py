@@ -412,6 +412,7 @@ async def test_a_listener_of_an_async_session_submits_in_its_transaction(store_u
         assert [job["args"] for job in client.jobs()] == [{"value": 2}]
 
 
+@pytest.mark.tier("long")
 @on_drivers("asyncpg", "psycopg2", "psycopg", "sqlite3", "mariadb-session")
 async def test_a_connection_to_another_store_gets_one_warning(place, driver, caplog, tmp_path):
     url = place.engine.url.set(drivername=place.engine.name, database=f"{tmp_path.name}-other")

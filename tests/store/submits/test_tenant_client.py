@@ -166,6 +166,7 @@ def test_each_request_takes_the_job_of_another_tenant_for_an_unknown_one(shop):
     assert [*shop.client.jobs(tenant="acme")] == []
 
 
+@pytest.mark.tier("long")
 @on_each_kind
 def test_a_tenant_reaches_its_own_jobs(shop):
     own, acme = fill(shop, "acme"), shop.client.for_tenant("acme")

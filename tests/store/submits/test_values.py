@@ -184,6 +184,7 @@ def check_round_trip(stack, annotation, values):
     assert all(anatomy(value) in map(anatomy, received) for value in values)
 
 
+@pytest.mark.tier("long")
 @pytest.mark.parametrize("annotation", SIMPLE, ids=str)
 @settings(max_examples=4)
 @given(data=st.data())
@@ -191,6 +192,7 @@ def test_values_of_each_simple_type_come_out_as_they_went_in(stack, annotation, 
     check_round_trip(stack, annotation, data.draw(st.lists(SIMPLE[annotation], min_size=4, max_size=4)))
 
 
+@pytest.mark.tier("long")
 @settings(max_examples=60)
 @given(containers(KINDS).flatmap(lambda kind: st.tuples(st.just(kind[0]), kind[1])))
 @example((Any, [1e16, -1.5e300, 1.7976931348623157e308, 5e-324, 1.0, 10**16, "1e+16"]))

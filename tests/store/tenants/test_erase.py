@@ -180,6 +180,7 @@ def test_an_erase_leaves_nothing_of_a_tenant_and_all_of_the_others(shop, do, mon
     assert (again.duplicate, settle(shop)) == (False, ["succeeded"])
 
 
+@pytest.mark.tier("long")
 @on_two
 def test_an_erase_can_be_repeated_after_a_kill_at_any_commit(shop, do, monkeypatch):
     ids, run, shop.calls[:] = fill(shop, do, "acme", "secret"), shop.client._link.run, []

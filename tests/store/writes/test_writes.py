@@ -232,6 +232,7 @@ async def test_a_statement_that_ends_its_connection_fails_no_neighbour(worker, p
     assert {job: type(error) for job, error in worker.errors.items()} == {runs[2].job_id: Unreachable}
 
 
+@pytest.mark.tier("long")
 @on_servers
 @pytest.mark.parametrize("end", ["unlocked", "too long", "cancelled"])
 async def test_a_locked_row_holds_up_only_its_own_run(worker, place, monkeypatch, end):
