@@ -29,7 +29,7 @@ PAUSES = 0.005, 0.5
 SHARE = 0.2
 """The queries take at most this share of a worker's time, however many queues have a backlog."""
 SAVED_SECONDS = 0.25
-"""A worker that has not asked for this long has saved up the most time for queries that it can."""
+"""A worker saves its unused share of at most this many seconds, so that it can ask for several queues in a row."""
 
 
 @dataclass(slots=True)

@@ -1,7 +1,7 @@
 """Cancels many jobs and runs in one transaction, as far as they need no care of their own.
 
-That holds for those that are *idle*: a run that is not running, and a job without a live run or members of its own. Neither may have
-called children. A schedule that Rota remembers after its end is not idle either (`note_declared`).
+The transaction takes only *idle* targets. A run is idle if it is not running. A job is idle if it has no live run and no members of its
+own. A job or run that has called children is never idle. Neither is a schedule that Rota remembers after its end (`note_declared`).
 
 The transaction waits for no lock, so it can neither deadlock nor keep its jobs locked for long.
 """
@@ -49,7 +49,8 @@ def cancel_idle(store: Store, targets: Sequence[Target], which: Filter, change: 
     for kind, jobs in kinds.items():
         if jobs:
             page = yield from store.find(kind, which if which.page else replace(which, jobs=sorted(jobs))).steps()
-            jobs.difference_update((yield from _remembered(store, page.rows)) if kind == "job" else ())
+            if kind == "job":
+                jobs.difference_update((yield from _remembered(store, page.rows)))
             matching |= {each for each in map(target_of, page.rows) if each in idle and each[0] in jobs}
     chosen = [*(filter if which.page else takewhile)(matching.__contains__, targets)]
     if chosen:
