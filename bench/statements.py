@@ -9,8 +9,10 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from rota.sched.broker.postgres import statements as broker
-from rota.sched.store.postgres.jobs import begin_and_end, claim, fire_schedules, submit
+from rota.sched.store.postgres.jobs import submit
 from rota.sched.store.postgres.reading import lists
+from rota.sched.store.postgres.runs import begin_and_end, claim
+from rota.sched.store.postgres.schedules import fire_schedules
 from rota.sched.store.postgres.upkeep import members, sweep
 lazy import psycopg
 

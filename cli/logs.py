@@ -14,7 +14,7 @@ from rota.sched.base.masks import mask_text
 from rota.sched.base.replacements import replace
 from rota.sched.handlers.context import current_run
 from rota.sched.member.lifecycle import enable_own_loggers
-from rota.workers.running import log_capture
+from rota.workers.execution import log_capture
 
 _LIMIT = 8000
 """The longest message, and the longest traceback, in characters. A traceback keeps its end."""

@@ -5,6 +5,8 @@
 FROM python:3.15-slim AS wheel
 WORKDIR /src
 COPY pyproject.toml README.md LICENSE ./
+COPY api api
+COPY contrib contrib
 COPY sched sched
 COPY workers workers
 COPY cli cli

@@ -27,7 +27,7 @@ from pathlib import Path
 from typing import NamedTuple, NoReturn
 
 PACKAGES = ("rota.cli", "rota.sched", "rota.workers")
-LEFT_OUT = ("conformance", "facade", "migrations", "__main__")
+LEFT_OUT = ("conformance", "migrations", "__main__")
 LIBRARIES = """
 aiosqlite croniter encodings.idna rich.console rich.table sqlalchemy.dialects.postgresql.psycopg sqlalchemy.dialects.sqlite
 sqlalchemy.ext.asyncio tzdata uvicorn.lifespan.on uvicorn.loops.auto uvicorn.protocols.http.auto

@@ -11,7 +11,7 @@ from os import open as open_file
 lazy from types import CodeType
 
 ROOT = os.path.dirname(os.path.dirname(__file__))  # noqa: PTH120 - tests check which modules a start imports
-SOURCES = tuple(f"{ROOT}/{name}/" for name in ("sched", "workers", "cli"))
+SOURCES = tuple(f"{ROOT}/{name}/" for name in ("api", "contrib", "sched", "workers", "cli"))
 
 
 def record_of(source: str, folder: str) -> str:

@@ -19,7 +19,7 @@ FOLDERS: dict[str, str] = tomllib.loads((ROOT / "pyproject.toml").read_text(enco
     "package-dir"
 ]
 PYTHONS = ("3.15",)
-SDIST = {"LICENSE", "PKG-INFO", "README.md", "cli", "pyproject.toml", "rota.egg-info", "sched", "setup.cfg", "workers"}
+SDIST = {"LICENSE", "PKG-INFO", "README.md", "pyproject.toml", "rota.egg-info", "setup.cfg", *FOLDERS.values()}
 JOB = """
 from rota import App, Retry
 from rota.testing import Sandbox
@@ -86,7 +86,7 @@ def problems(wheel: Path, sdist: Path) -> list[str]:
 
 def installed(source: str) -> str | None:
     """Return the path of a source file in the wheel, or None if it does not belong there."""
-    for package, folder in sorted(FOLDERS.items(), key=lambda item: -len(item[1])):
+    for package, folder in FOLDERS.items():
         if source.startswith(f"{folder}/"):
             return package.replace(".", "/") + source.removeprefix(folder)
     return None

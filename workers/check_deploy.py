@@ -15,8 +15,8 @@ from rota.sched.model.dead import cause_of
 from rota.sched.model.declared_schedules import owner
 from rota.sched.store.common.steps import stored_steps
 from rota.sched.store.transaction import transaction
-from rota.workers.running.trial_resume import ReadingPools, why_it_stops
-from rota.workers.runtime.left_work import watch_pools
+from rota.workers.concurrency.left_work import watch_pools
+from rota.workers.execution.trial_resume import ReadingPools, why_it_stops
 from rota.workers.steps.journal import Journal
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.client.client import Client

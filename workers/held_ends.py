@@ -23,8 +23,8 @@ from rota.sched.base.errors import RotaError
 from rota.sched.member.lifecycle import EXIT_SECONDS, until
 from rota.sched.store import open_store
 from rota.workers.commits.left_code import others_wait, report_of
-from rota.workers.runtime.programs import kill, stop_programs
-from rota.workers.runtime.shared_files import new_file
+from rota.workers.concurrency.programs import kill, stop_programs
+from rota.workers.concurrency.shared_files import new_file
 lazy from rota.sched.model.attempts import End
 lazy from rota.sched.store.protocol import AsyncLink, Store
 lazy from rota.workers.attempts.attempt import Attempt

@@ -55,11 +55,11 @@ from rota.workers.attempts.judge_attempt import has_failed, judge
 from rota.workers.attempts.slots import BATCH, Slots
 from rota.workers.breaker_reports import BreakerReports
 from rota.workers.commits.committers import Committers
+from rota.workers.execution import failure_log
 from rota.workers.held_ends import HeldEnds
 from rota.workers.inbox.earlier_runs import EarlierRuns
 from rota.workers.inbox.messages import FairQueue, Messages, WeightedQueue
 from rota.workers.processes.locks import Locks
-from rota.workers.running import failure_log
 from rota.workers.suspects import LOOK_SECONDS, Suspects
 lazy from rota.sched.broker.protocol import Consumer, Publisher
 lazy from rota.sched.handlers.handler import Handler
@@ -68,7 +68,7 @@ lazy from rota.sched.member.settings import Settings
 lazy from rota.sched.model.metrics import Refusal
 lazy from rota.sched.store.protocol import AsyncLink, Store
 lazy from rota.workers.commits.connection_pools import Pools
-lazy from rota.workers.running.executor import Ended, Executor
+lazy from rota.workers.execution.executor import Ended, Executor
 
 log = logging.getLogger(__name__)
 

@@ -52,6 +52,14 @@ from rota.sched.store import open_store
 from rota.sched.store.member_links import MemberLinks
 from rota.sched.store.values import OtherBroker
 from rota.workers.commits.connection_pools import Pools
+from rota.workers.concurrency import event_loop, run_threads
+from rota.workers.concurrency.forks import separate_forks
+from rota.workers.concurrency.left_work import watch_pools
+from rota.workers.execution import log_capture
+from rota.workers.execution.blocked_loop import WorkerHeartbeat
+from rota.workers.execution.context import RunContext
+from rota.workers.execution.executor import PATIENCE, Executor
+from rota.workers.execution.isolated import Isolated
 from rota.workers.held_ends import leave_without_threads
 from rota.workers.keep_schedules import ScheduleKeeper
 from rota.workers.pipeline import Pipeline
@@ -60,14 +68,6 @@ from rota.workers.processes.locks import Locks
 from rota.workers.processes.process_metrics import ProcessMetrics, of_app
 from rota.workers.processes.recycling import recycle_reason, resident_memory
 from rota.workers.processes.worker_processes import ParentLink, State
-from rota.workers.running import log_capture
-from rota.workers.running.blocked_loop import WorkerHeartbeat
-from rota.workers.running.context import RunContext
-from rota.workers.running.executor import PATIENCE, Executor
-from rota.workers.running.isolated import Isolated
-from rota.workers.runtime import event_loop, run_threads
-from rota.workers.runtime.forks import separate_forks
-from rota.workers.runtime.left_work import watch_pools
 from rota.workers.served_queues import queue_weights, served_queues
 from rota.workers.undo_losses import undo_losses
 lazy from rota.sched.apps.app import App

@@ -16,8 +16,8 @@ from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.breaker_reports import BreakerReports
 from rota.workers.commits.group_commit import end_alone
+from rota.workers.concurrency.left_work import watch_pools
 from rota.workers.inbox.weights import Strides
-from rota.workers.runtime.left_work import watch_pools
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.client.client import Client
 lazy from rota.sched.model.attempts import Begun, Dispatch, End, Standing

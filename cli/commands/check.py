@@ -14,8 +14,8 @@ lazy from rota.sched.apps.load_app import load_app
 lazy from rota.sched.base.weights import parse_queues
 lazy from rota.sched.client import default
 lazy from rota.workers.check_deploy import DeployCheck
-lazy from rota.workers.runtime import event_loop
-lazy from rota.workers.runtime.run_threads import Threads
+lazy from rota.workers.concurrency import event_loop
+lazy from rota.workers.concurrency.run_threads import Threads
 
 
 @command(

@@ -43,8 +43,8 @@ lazy from rota.sched.client.client import AsyncClient
 lazy from rota.sched.member.lifecycle import end_at_once, stop_on_signals, until_all_end, until_first
 lazy from rota.sched.store import open_store
 lazy from rota.sched.store.protocol import Store
+lazy from rota.workers.concurrency import event_loop
 lazy from rota.workers.hosted.reports import REPORTS
-lazy from rota.workers.runtime import event_loop
 lazy from rota.workers.served_queues import queue_weights
 lazy from rota.workers.service import Worker
 

@@ -7,7 +7,7 @@ from rota.sched.base.errors import Refused
 from rota.sched.base.shell import word
 
 SHELL = "rota_command"
-"""The handler that runs shell commands (sched/facade/commands.py). A right covers it only by naming it."""
+"""The handler that runs shell commands (api/commands.py). A right covers it only by naming it."""
 
 
 class Sender(NamedTuple):

@@ -33,7 +33,7 @@ class Begun(NamedTuple):
     failures: the number of earlier errors of the run. A run keeps at most KEPT errors, so the number stops there.
     catchup: the run's scheduled time had long passed when a scheduler claimed it, or a later one was due as well.
     missed: the number of scheduled times that were skipped since the job's previous run. None if too many to count.
-    blocked: an earlier attempt blocked the event loop of its worker (`workers/running/blocked_loop.py`).
+    blocked: an earlier attempt blocked the event loop of its worker (`workers/execution/blocked_loop.py`).
     limited: the run is subject to limits. It waits for a retry in the store instead of the broker, and does not count
         against its limits meanwhile.
     unknown_at: the run's age in seconds, as text, when a worker first deferred it because the handler did not know an

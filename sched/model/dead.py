@@ -16,7 +16,7 @@ from rota.sched.model.refusals import WORDS
 lazy from rota.sched.model.access import Sender
 
 # The *cause* of a death is its reason without hosts, addresses, paths and ids, so that similar deaths form one group.
-# The patterns mean the same in Python and in Postgres, which builds its SQL from them (`postgres/fragments.py`). So they have no
+# The patterns mean the same in Python and in Postgres, which builds its SQL from them (`postgres/causes.py`). So they have no
 # classes that depend on a locale, no lookarounds, and no alternatives that could end in different places.
 
 READ, KEPT = 1_000, 200

@@ -4,7 +4,7 @@ A store adds the job in the transaction that ends the run. The function `rota.re
 repeats these rules in SQL, and `conformance/on_cancel.py` compares the stores.
 
 The job is due at once. It has no results of steps, because these can exceed the limit of arguments. Its worker waits
-for the run's children, and then reads the steps (`workers/running/clean_up.py`). The job does not `need` the children,
+for the run's children, and then reads the steps (`workers/execution/clean_up.py`). The job does not `need` the children,
 because a cancel spares a child for which another job waits.
 """
 

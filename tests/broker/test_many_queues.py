@@ -11,7 +11,7 @@ from rota.sched.member.settings import Settings
 from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
 from rota.sched.store.postgres.connections.link import driving
-from rota.sched.store.postgres.jobs.handlers import ANNOUNCED
+from rota.sched.store.postgres.handlers import ANNOUNCED
 from rota.sched.store.transaction import run_now
 from rota.workers.prefetch import Prefetch
 

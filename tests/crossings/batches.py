@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from rota import JobRef, NotFound, Submission, after
-from rota.workers.running.context import RunContext
+from rota.workers.execution.context import RunContext
 from rota.workers.simulated import Trusted
 
 from tests.crossings.dice import DEPTH, SHOP, Impossible, step

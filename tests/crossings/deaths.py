@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from rota import NoRetry
-from rota.workers.running.context import RunContext
+from rota.workers.execution.context import RunContext
 from rota.workers.simulated import Trusted
 
 from tests.crossings.apps import VERSIONS

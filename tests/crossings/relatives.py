@@ -18,7 +18,7 @@ from rota import App, ChildFailed, Client, Context, NoRetry, Retry, after
 from rota.sched.handlers.exceptions import Suspend
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.workers.attempts.attempt import Attempt
-from rota.workers.running.context import RunContext
+from rota.workers.execution.context import RunContext
 from rota.workers.simulated import SimulatedWorker, Trusted
 
 from tests.crossings.model import Finding, expect

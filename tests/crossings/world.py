@@ -13,7 +13,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.handlers.exceptions import Suspend
 from rota.sched.scheduler.simulated import DEFAULTS, SimulatedScheduler
 from rota.workers.attempts.attempt import Attempt
-from rota.workers.running.context import RunContext
+from rota.workers.execution.context import RunContext
 from rota.workers.simulated import SimulatedWorker, Trusted
 
 from tests.crossings.apps import START, VERSIONS, script
@@ -235,7 +235,7 @@ class World:
         ctx = RunContext(attempt, self.place.pools, Trusted())
         self.attempts.append(Open(worker, attempt, message, ctx, script(worker.app), set()))
         try:
-            with patch("rota.workers.running.call_handler._check_return"):  # its script is yet to be played
+            with patch("rota.workers.execution.call_handler._check_return"):  # its script is yet to be played
                 copy_context().run(ctx.invoke)
         except Exception as error:  # noqa: BLE001 - `judge` decides
             run.refused.append(self.now)

@@ -55,7 +55,7 @@ def test_chg_01_schedules_that_are_registered_repeatedly_stay_the_same_jobs(fiel
 def test_chg_03_a_schedule_goes_on_although_every_run_kills_its_worker(field):
     """The claim moves the schedule to its next tick. Runs play no part in that.
 
-    Without `moved` of ADVANCE (sched/store/postgres/jobs/fire_schedules.py), ticks that have ended are fired again and again.
+    Without `moved` of ADVANCE (sched/store/postgres/schedules/fire_schedules.py), ticks that have ended are fired again and again.
     """
     field.start("scheduler")
     with Client.open(field.store) as client:
@@ -72,7 +72,7 @@ def test_chg_03_a_schedule_goes_on_although_every_run_kills_its_worker(field):
 def test_chg_03_a_schedule_goes_on_although_its_scheduler_dies_after_each_tick(house):
     """A hundred schedulers die between the end of a run and the claim of the next.
 
-    Without `moved` of ADVANCE (sched/store/postgres/jobs/fire_schedules.py), it fails like the test above.
+    Without `moved` of ADVANCE (sched/store/postgres/schedules/fire_schedules.py), it fails like the test above.
     """
     job = house.job(when=Schedule(every=3600, misfire="run_all"))  # longer than the test takes
     house.submit(job)

@@ -85,7 +85,7 @@ def test_crn_10_a_date_that_never_comes_is_rejected_when_the_schedule_is_created
 
 
 def test_crn_11_a_stored_schedule_that_never_fires_is_paused_with_a_reason(house):
-    """Without the `except` around `advance` (`add` in sched/store/postgres/jobs/fire_schedules.py), every claim fails."""
+    """Without the `except` around `advance` (`add` in sched/store/postgres/schedules/fire_schedules.py), every claim fails."""
     scheduler = house.join()
     bad, good = house.job(when=cron("0 0 1 1 *")), house.job()
     house.submit(bad, good)

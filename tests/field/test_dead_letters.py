@@ -81,7 +81,7 @@ def test_dlq_11_a_policy_that_would_delete_waiting_dead_letters_is_reported(
 
 def test_dlq_02_a_length_limit_on_the_queue_of_dead_letters_loses_no_dead_run(fleet, management):
     """A policy keeps ten dead letters and drops the others while no scheduler consumes them. Without `insert into rota.dead` in
-    FINISH (sched/store/postgres/jobs/begin_and_end.py), the others would be lost.
+    FINISH (sched/store/postgres/runs/begin_and_end.py), the others would be lost.
     """
     broker_url = fleet.env["ROTA_BROKER"]
     scheduler, worker = fleet.members
@@ -109,7 +109,7 @@ def test_dlq_02_a_length_limit_on_the_queue_of_dead_letters_loses_no_dead_run(fl
 @pytest.mark.tier("long")
 def test_dlq_04_dlq_05_the_ledger_counts_attempts_and_headers_do_not_grow(fleet):
     """A service submits a job with 64 KiB of headers. The job dies and is redriven repeatedly, while a tool publishes copies of
-    its messages. Without `attempt = r.attempt + 1` in BEGIN (sched/store/postgres/jobs/begin_and_end.py), it is retried for ever. If
+    its messages. Without `attempt = r.attempt + 1` in BEGIN (sched/store/postgres/runs/begin_and_end.py), it is retried for ever. If
     `defer` (workers/inbox/messages.py) passed headers on, they would grow.
     """
     broker_url = fleet.env["ROTA_BROKER"]

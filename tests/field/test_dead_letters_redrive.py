@@ -55,7 +55,7 @@ def dead(field):
 def test_dlq_07_redrives_that_are_killed_or_run_at_the_same_time_duplicate_nothing(field, kills):
     """Redrives run in pairs. Several are killed in the middle, and the last pair runs to the end.
 
-    Without `gone` of REDRIVE (sched/store/postgres/jobs/redrive.py), redriven runs stay dead and are redriven again.
+    Without `gone` of REDRIVE (sched/store/postgres/runs/redrive.py), redriven runs stay dead and are redriven again.
     """
     number, dice = 1500, random.Random(7)
     field.start("scheduler")
@@ -94,7 +94,7 @@ def test_dlq_07_redrives_that_are_killed_or_run_at_the_same_time_duplicate_nothi
 def test_dlq_08_redrives_of_a_poisoned_run_are_counted_and_can_be_limited(field):
     """All dead runs are redriven ten times. One of the hundred always fails.
 
-    Without `coalesce(i.lineage, '[]') ||` in REDRIVE (sched/store/postgres/jobs/redrive.py), `max_redrives` never excludes it.
+    Without `coalesce(i.lineage, '[]') ||` in REDRIVE (sched/store/postgres/runs/redrive.py), `max_redrives` never excludes it.
     """
     field.start("scheduler")
     field.start("worker")

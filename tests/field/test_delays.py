@@ -130,7 +130,7 @@ def test_dly_06_a_run_longer_than_the_brokers_ack_timeout_is_executed_once(make_
 @pytest.mark.tier("long")
 def test_dly_07_delays_longer_than_a_lease_cause_no_second_delivery(store_url, broker_url, tmp_path):
     """With four workers, a job is due after three leases, and a retry after at least two. Without `and j.next_run_at <= now()` in
-    CLAIM (sched/store/postgres/jobs/claim.py), the job runs at once.
+    CLAIM (sched/store/postgres/runs/claim.py), the job runs at once.
     """
     with fleet_on(store_url, broker_url, tmp_path) as fleet:
         fleet.env["ROTA_LEASE"] = "3"

@@ -42,7 +42,7 @@ def unsettled(field):
 
 
 def test_eoe_03_the_idempotency_key_stays_the_same_over_attempts_and_redrives(field):
-    """The key is `str(attempt.run.key)` in workers/running/context.py. If it contained the attempt's number, there would be four keys."""
+    """The key is `str(attempt.run.key)` in workers/execution/context.py. If it contained the attempt's number, there would be four keys."""
     field.start("scheduler")
     field.start("worker")
     field.until_working()

@@ -127,7 +127,7 @@ def test_lse_12_a_zombie_that_wakes_up_cannot_commit_end_or_retry_a_run(field):
     """A worker with three runs is frozen past its lease, and wakes up while another worker is executing them. An idle worker is
     frozen as well, because only its first refused write is sure to be a heartbeat.
 
-    Without `r.fence = x.xfence` in FINISH (sched/store/postgres/jobs/begin_and_end.py), the zombie's transaction ends the other worker's
+    Without `r.fence = x.xfence` in FINISH (sched/store/postgres/runs/begin_and_end.py), the zombie's transaction ends the other worker's
     run.
     """
     field.env["ROTA_BROKER"] += "?heartbeat=2"  # the broker soon redelivers the messages of a frozen member
@@ -245,7 +245,7 @@ def cut_off(field, relay):
 
 
 def test_lse_13_a_worker_cut_off_from_the_store_loses_its_runs_and_rejoins_under_a_new_id(field):
-    """Without the fence in FINISH (sched/store/postgres/jobs/begin_and_end.py), its transaction ends the other worker's run."""
+    """Without the fence in FINISH (sched/store/postgres/runs/begin_and_end.py), its transaction ends the other worker's run."""
     with Relay(field.store) as relay:
         worker = cut_off(field, relay)
         field.start("worker")
@@ -295,7 +295,7 @@ def test_lse_13_a_worker_that_cannot_renew_its_lease_returns_its_messages(field)
 
 
 def test_lse_19_a_hanging_coroutine_ends_at_its_timeout(field):
-    """The worker's heartbeats go on. Without `TimeLimit` (workers/running/executor.py), the coroutine still loses its run in the
+    """The worker's heartbeats go on. Without `TimeLimit` (workers/execution/executor.py), the coroutine still loses its run in the
     end, but it hangs on and is reported for ever.
     """
     field.start("scheduler")
@@ -344,7 +344,7 @@ def test_a_draining_worker_still_obeys_timeouts_and_cancels(field):
 def test_lse_19_a_coroutine_that_swallows_its_cancel_loses_its_run(field):
     """This applies to timeouts and cancels.
 
-    Without `*(a for a in self._tasks if not a.isolated)` (workers/running/executor.py), the coroutine keeps its run.
+    Without `*(a for a in self._tasks if not a.isolated)` (workers/execution/executor.py), the coroutine keeps its run.
     """
     field.start("scheduler")
     field.start("worker")

@@ -113,7 +113,7 @@ async def test_mis_05_a_nightly_job_does_not_start_during_the_day(year):
 
 
 async def test_mis_07_no_tick_is_repeated_when_the_stores_clock_is_set_back(year):
-    """The clock goes back by twelve hours. Without `moved` of ADVANCE (sched/store/postgres/jobs/fire_schedules.py), all ticks would run
+    """The clock goes back by twelve hours. Without `moved` of ADVANCE (sched/store/postgres/schedules/fire_schedules.py), all ticks would run
     again.
 
     The tick of 14:10 still waits for 14:10, because only the store's time counts.
@@ -135,7 +135,7 @@ async def test_mis_07_no_tick_is_repeated_when_the_stores_clock_is_set_back(year
 async def test_mis_11_late_polls_miss_no_minute(year):
     """For eight hours, the scheduler polls one to five seconds after each minute.
 
-    Without `moved` of ADVANCE (sched/store/postgres/jobs/fire_schedules.py), each poll gets the same tick. Polls do not search backwards.
+    Without `moved` of ADVANCE (sched/store/postgres/schedules/fire_schedules.py), each poll gets the same tick. Polls do not search backwards.
     """
     await year.begin()
     job = year.submit(cron("* * * * *"))

@@ -64,7 +64,7 @@ def test_mis_08_a_suspended_scheduler_is_late_by_at_most_one_poll(timed, clock):
 
 @pytest.mark.tier("long")
 def test_mis_10_a_weekly_interval_runs_once_a_week_although_the_scheduler_restarts_every_day(timed, clock):
-    """The scheduler starts six times in eight days. Without `moved` of ADVANCE (sched/store/postgres/jobs/fire_schedules.py), it claims old
+    """The scheduler starts six times in eight days. Without `moved` of ADVANCE (sched/store/postgres/schedules/fire_schedules.py), it claims old
     ticks.
     """
     timed.start("worker")

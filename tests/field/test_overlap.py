@@ -93,7 +93,7 @@ def test_ovl_01_skip_starts_no_second_copy_and_records_the_ticks_in_between(fiel
 def test_ovl_02_a_policy_applies_to_its_schedule_and_not_to_other_jobs_of_the_handler(field):
     """While a run of the schedule is alive, a command, a one-off job and another schedule use the same handler. All of them run
     at once, and the schedule's next tick does not wait for them. Without `where job_id = any(%(ids)s::uuid[])` in
-    ALIVE_JOBS (sched/store/postgres/jobs/fire_schedules.py), it would.
+    ALIVE_JOBS (sched/store/postgres/schedules/fire_schedules.py), it would.
     """
     working(field)
     args = {"key": "other", "way": "return"}
@@ -141,7 +141,7 @@ def test_ovl_04_ticks_that_wait_do_not_queue_up(field):
 
 def test_ovl_05_a_run_between_two_attempts_counts_as_alive_and_is_not_overtaken(field):
     """The first run waits for its retry, and more ticks are due. With ` and state = 'running'` after
-    `from rota.run where job_id = any(%(ids)s::uuid[])` in ALIVE_JOBS (sched/store/postgres/jobs/fire_schedules.py), a tick would run
+    `from rota.run where job_id = any(%(ids)s::uuid[])` in ALIVE_JOBS (sched/store/postgres/schedules/fire_schedules.py), a tick would run
     between the first run's attempts.
     """
     working(field)

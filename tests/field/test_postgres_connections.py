@@ -61,7 +61,7 @@ COMMITS = {
 
 def test_pgc_06_a_commit_whose_answer_is_lost_has_one_effect(store_url, broker_url, tmp_path):
     """Without UNDO_REPEATED (sched/store/postgres/jobs/submit.py), a job runs twice. Some run never ends without `adopt` in LOST
-    (sched/store/postgres/upkeep/sweep.py), `redispatch=True` in `compare` (sched/store/postgres/jobs/begin_and_end.py), or
+    (sched/store/postgres/upkeep/sweep.py), `redispatch=True` in `compare` (sched/store/postgres/runs/begin_and_end.py), or
     `self._explain(attempt.delivered, standing)` (workers/pipeline.py).
     """
     with LostCommits(store_url, COMMITS, 2) as relay, fleet_on(store_url, broker_url, tmp_path) as fleet:
@@ -205,7 +205,7 @@ def test_pgc_04_a_run_that_waits_again_after_a_failover_is_found_without_its_mes
 
 
 def test_pgc_04_jobs_run_again_if_a_failover_lost_the_record_of_their_runs(fleet):
-    """The standby lags behind when it takes over, but the broker does not. CLAIM (sched/store/postgres/jobs/claim.py) depends on
+    """The standby lags behind when it takes over, but the broker does not. CLAIM (sched/store/postgres/runs/claim.py) depends on
     nothing but the store, and no member remembers anything that would keep a job from running again.
     """
     scheduler, _ = fleet.members

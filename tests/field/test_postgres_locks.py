@@ -22,7 +22,7 @@ ALIVE = "select count(*) from pg_stat_activity where application_name = 'rota fi
 def test_pgl_01_writers_of_the_same_rows_lock_them_in_one_order(house):
     """Four workers begin and release the same 300 runs, each in a different order.
 
-    Without `FREE` in BEGIN, or `sorted` in `_settle` (sched/store/postgres/jobs/begin_and_end.py), they deadlock.
+    Without `FREE` in BEGIN, or `sorted` in `_settle` (sched/store/postgres/runs/begin_and_end.py), they deadlock.
     """
     scheduler = house.join()
     house.submit(*(house.job() for _ in range(300)))

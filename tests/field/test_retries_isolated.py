@@ -25,7 +25,7 @@ def neighbours_have_run(field):
 @pytest.mark.tier("long")
 def test_rty_04_a_handler_that_kills_its_isolated_process_does_not_harm_the_worker(field):
     """Each death of the process spends an attempt. Without the line with `attempt.isolated` in `Executor.submit`
-    (workers/running/executor.py), the handler kills the worker.
+    (workers/execution/executor.py), the handler kills the worker.
     """
     field.start("scheduler")
     worker = field.start("worker")
@@ -61,7 +61,7 @@ def test_rty_04_a_run_that_has_killed_two_workers_is_isolated_from_then_on(field
 @pytest.mark.tier("long")
 def test_lse_19_hanging_c_code_in_an_isolated_handler_is_killed_at_its_timeout(field):
     """No other thread of its process can run, but the worker's heartbeats go on. Without `TimeLimit` in `Isolated._run_in`
-    (workers/running/isolated.py), it hangs for ever.
+    (workers/execution/isolated.py), it hangs for ever.
     """
     field.start("scheduler")
     worker = field.start("worker")

@@ -102,7 +102,7 @@ def test_sgl_06_a_scheduler_process_survives_a_long_suspension(store_url, broker
 
 
 def test_sgl_09_ticks_go_on_when_the_scheduler_that_claims_them_is_killed(fleet):
-    """Without `state = 'live'` for schedulers in POLL (sched/store/postgres/jobs/claim.py), the ticks of its share stop for
+    """Without `state = 'live'` for schedulers in POLL (sched/store/postgres/runs/claim.py), the ticks of its share stop for
     ever.
     """
     for _ in range(2):
@@ -125,7 +125,7 @@ def test_sgl_09_ticks_go_on_when_the_scheduler_that_claims_them_is_killed(fleet)
 
 
 def test_sgl_10_schedulers_that_claim_at_the_same_time_run_each_tick_once(house):
-    """Four schedulers walk the same lanes. Without `for update skip locked` in CLAIM (sched/store/postgres/jobs/claim.py), they
+    """Four schedulers walk the same lanes. Without `for update skip locked` in CLAIM (sched/store/postgres/runs/claim.py), they
     record the same missed ticks several times.
     """
     jobs = [house.job(when=Schedule(every=60, misfire="run_latest")) for _ in range(1000)]
@@ -149,7 +149,7 @@ def test_sgl_10_schedulers_that_claim_at_the_same_time_run_each_tick_once(house)
 def test_sgl_12_schedulers_that_poll_too_early_and_too_often_get_each_tick_once(house):
     """Two schedulers poll continuously for three seconds, and their runs end at once.
 
-    Without `set scheduled_for = x.next` in ADVANCE (sched/store/postgres/jobs/fire_schedules.py), each poll gets the same tick again.
+    Without `set scheduled_for = x.next` in ADVANCE (sched/store/postgres/schedules/fire_schedules.py), each poll gets the same tick again.
     """
     jobs = [house.job(when=Schedule(every=1, misfire="run_all")) for _ in range(50)]
     house.submit(*jobs)
@@ -255,7 +255,7 @@ def test_sgl_15_pgl_04_claims_of_the_same_jobs_cause_no_errors_and_no_waits(make
 
 
 def test_sgl_16_a_tick_whose_history_was_deleted_is_not_claimed_again(house):
-    """The schedule's cursor is past the tick. Without `scheduled_for = x.next` in ADVANCE (sched/store/postgres/jobs/fire_schedules.py), the
+    """The schedule's cursor is past the tick. Without `scheduled_for = x.next` in ADVANCE (sched/store/postgres/schedules/fire_schedules.py), the
     tick is claimed again.
     """
     first, late, worker = house.join(), house.join(), house.join("worker")

@@ -101,7 +101,7 @@ def test_tzd_07_an_unknown_zone_is_rejected_with_a_suggestion(tz, message):
 
 
 def test_tzd_07_a_zone_that_no_longer_exists_pauses_only_its_own_schedule(house):
-    """Without the `except` around `advance` (`add` in sched/store/postgres/jobs/fire_schedules.py), every claim fails."""
+    """Without the `except` around `advance` (`add` in sched/store/postgres/schedules/fire_schedules.py), every claim fails."""
     scheduler = house.join()
     gone, good = house.job(when=cron("0 9 * * *")), house.job()
     house.submit(gone, good)

@@ -12,18 +12,18 @@ DISPATCH = "sched/scheduler/dispatch.py"
 COLLECTOR = "sched/scheduler/dead_letters.py"
 SCHEDULER = "sched/scheduler/service.py"
 WATERMARK = "sched/store/watermark.py"
-SCHEDULING = "sched/store/postgres/jobs/claim.py"
+SCHEDULING = "sched/store/postgres/runs/claim.py"
 SCHEDULER_STATE = "sched/scheduler/pacing.py"
-WORKING = "sched/store/postgres/jobs/begin_and_end.py"
+WORKING = "sched/store/postgres/runs/begin_and_end.py"
 HEARTBEAT = "sched/member/heartbeat.py"
 DAYS = "sched/store/postgres/create_history_days.py"
 DUTIES = "sched/store/postgres/upkeep/sweep.py"
 MEMBERS = "sched/store/postgres/upkeep/members.py"
-DEAD = "sched/store/postgres/jobs/redrive.py"
-FIRING = "sched/store/postgres/jobs/fire_schedules.py"
+DEAD = "sched/store/postgres/runs/redrive.py"
+FIRING = "sched/store/postgres/schedules/fire_schedules.py"
 CROSSINGS = "tests/crossings/test_crossings.py::test_sqlite_keeps_its_promises"
-TURNS = "sched/store/postgres/jobs/admission.py"
-LIMITS = "sched/store/postgres/jobs/limits.py"
+TURNS = "sched/store/postgres/limits/admission.py"
+LIMITS = "sched/store/postgres/limits/limits.py"
 CHANGING = "sched/store/postgres/jobs/changes.py"
 CHANGES = "sched/store/common/changes/locked_job.py"
 EDIT = "sched/timing/edit.py"
@@ -36,13 +36,13 @@ LANES = "sched/scheduler/lanes.py"
 TRANSACTION = "workers/commits/transaction.py"
 ENDED_BLOCKS = "workers/commits/ended_blocks.py"
 RECEIPTS = "sched/store/common/run_receipts.py"
-CHILD = "workers/running/isolated_child.py"
-ISOLATED = "workers/running/isolated.py"
+CHILD = "workers/execution/isolated_child.py"
+ISOLATED = "workers/execution/isolated.py"
 GROUP = "workers/commits/group_commit.py"
 HANDOVER = "workers/attempts/handover.py"
 COMMITTERS = "workers/commits/committers.py"
 RECORDING = "workers/commits/writes.py"
-CONTEXT = "workers/running/context.py"
+CONTEXT = "workers/execution/context.py"
 SQL_CHECKPOINTS = "sched/store/sql/begin_and_end.py"
 WAITERS = "sched/store/common/needs/waiters.py"
 EDGES = "sched/store/postgres/jobs/needs.py"
@@ -1392,7 +1392,9 @@ MUTATIONS = (
         0,
         (
             Edit(
-                "sched/store/postgres/jobs/backfill.py", "from rota.dead where {_WITHIN}", "from rota.dead where false"
+                "sched/store/postgres/schedules/backfill.py",
+                "from rota.dead where {_WITHIN}",
+                "from rota.dead where false",
             ),
         ),
         (CONFORMANCE + "test_a_backfill_leaves_dead_ticks_to_a_redrive_and_runs_ruled_out_ones_only_if_still_wanted",),
@@ -1434,7 +1436,7 @@ MUTATIONS = (
     Mutation(
         "backfill-ignores-the-pause",
         0,
-        (Edit("sched/store/postgres/jobs/held.py", " or r.backfill is not null)", " and r.backfill is null)"),),
+        (Edit("sched/store/postgres/limits/held.py", " or r.backfill is not null)", " and r.backfill is null)"),),
         (
             "tests/store/limits/test_rules_on_every_start.py::test_the_backfill_of_a_paused_schedule_waits_for_the_resume",
         ),

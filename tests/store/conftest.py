@@ -16,7 +16,7 @@ from rota.sched.base.durations import shifted
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.scheduler import claims
 from rota.sched.store.lane_store import START
-from rota.sched.store.postgres.fragments import WAKE_CHANNEL
+from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL
 
 pytest.register_assert_rewrite("rota.sched.store.conformance", "tests.store.needs")
 

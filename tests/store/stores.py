@@ -9,7 +9,8 @@ import pytest
 import sqlalchemy as sa
 from rota.sched.store.conformance import House
 from rota.sched.store.conformance.sql import SqlTestbed
-from rota.sched.store.postgres.connections.link import PlainRows, driving
+from rota.sched.store.postgres.connections.link import driving
+from rota.sched.store.postgres.connections.plain_rows import PlainRows
 from rota.sched.store.transaction import run_now
 
 from tests.schedule import repeat

@@ -145,7 +145,7 @@ class Attempt:
     early_jobs: how many jobs were pending when the handler first read or stored its checkpoint. None until then.
     block: the `ctx.transaction()` that is open.
     lingered: when Rota has failed the attempt, because it had not returned in time after its block. 0 if it has not.
-    is_trial: `rota check` resumes the run up to its last stored call, without any effect (`running/trial_resume.py`).
+    is_trial: `rota check` resumes the run up to its last stored call, without any effect (`execution/trial_resume.py`).
     crashes: a sandbox loses the worker before the outcome is stored.
     awaited: the handler ends in an event loop of Rota, which can commit an async block.
     closed: set once a hosted task has ended. It is the remedy for a hook that still wants to write.
@@ -154,7 +154,7 @@ class Attempt:
     unknown_after: a worker whose handler does not accept the run's arguments leaves the run to newer workers. After
         this many seconds of that, the run is dead.
     had_failed_step: the function of a step has raised an error, so it may have left work behind.
-    work: its unfinished calls in executors, and its tasks (`runtime/left_work.py`).
+    work: its unfinished calls in executors, and its tasks (`concurrency/left_work.py`).
     waits_since: when its end has begun to wait for those tasks. 0 if it has not.
     acted: the handler has submitted a job or committed a transaction outside its steps. A resume would repeat that.
     acted_outside: the handler has steps, and has had an effect outside them that a redrive may repeat or contradict.

@@ -21,7 +21,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.masks import mask_text
 from rota.sched.base.storable import clean
 from rota.sched.model.attempts import LOG
-from rota.workers.runtime import forks
+from rota.workers.concurrency import forks
 
 ROOM = 3
 """A buffer takes up to this many times the `size` of its log. The spare room lets it drop old lines only rarely."""

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from rota.sched.base.sizes import FEW, LARGE
-from rota.workers.runtime.garbage import Threshold
+from rota.workers.concurrency.garbage import Threshold
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.member.heartbeat import Trust
 lazy from rota.workers.attempts.attempt import Attempt

@@ -12,7 +12,7 @@ from typing import Any
 
 from rota.sched.base.durations import rough_text
 from rota.sched.base.errors import Unreachable
-from rota.workers.runtime.forks import running_loop
+from rota.workers.concurrency.forks import running_loop
 lazy from rota.sched.store.transaction import Work
 lazy from rota.workers.attempts.attempt import Attempt
 

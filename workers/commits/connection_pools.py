@@ -14,7 +14,7 @@ from rota.sched import watchdog
 from rota.sched.base.stalls import CONNECTION_LIMIT
 from rota.sched.store.shared_links import SharedAsyncLink, SharedLink
 from rota.workers.commits.connection_line import Line
-from rota.workers.runtime import event_loop, forks
+from rota.workers.concurrency import event_loop, forks
 lazy import sqlalchemy as sa
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Transaction, Work

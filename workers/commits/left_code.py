@@ -11,7 +11,7 @@ from rota.sched.base.errors import RotaError
 from rota.sched.base.storable import clean
 from rota.sched.model.attempts import LOG
 from rota.sched.store.common.limits.admission import keeps_others_out
-from rota.workers.runtime.left_work import left_by, names_of
+from rota.workers.concurrency.left_work import left_by, names_of
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Transaction, Work
 lazy from rota.workers.attempts.attempt import Attempt

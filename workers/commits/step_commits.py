@@ -14,7 +14,7 @@ from rota.workers.attempts.handover import MOST_BYTES, MOST_WRITES
 from rota.workers.commits.committers import IN_GROUP
 from rota.workers.commits.group_commit import WAIT_SECONDS, Failure, commit, lock_seconds
 from rota.workers.commits.transaction import superseded
-from rota.workers.runtime.run_threads import Threads
+from rota.workers.concurrency.run_threads import Threads
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.attempts import End, Standing
 lazy from rota.workers.attempts.attempt import Attempt

@@ -24,8 +24,8 @@ from rota.workers.commits.ended_blocks import WATCH, note_dropped
 from rota.workers.commits.idle_blocks import Traces
 from rota.workers.commits.savepoints import Savepoints
 from rota.workers.commits.writes import of_jobs
-from rota.workers.runtime.forks import end_fork, free_in_forks
-from rota.workers.runtime.outlasting import outlasting
+from rota.workers.concurrency.forks import end_fork, free_in_forks
+from rota.workers.concurrency.outlasting import outlasting
 lazy from rota.workers.attempts.attempt import Attempt
 lazy from rota.workers.commits.connection_pools import Pools
 lazy from rota.workers.commits.transaction_guard import Guard

@@ -33,12 +33,12 @@ from rota.sched.handlers.handler import Handler
 from rota.sched.member.lifecycle import STOP_SIGNALS, end_after, end_at_once, hide_environment, tolerant
 from rota.sched.member.monitor import close_port
 from rota.sched.store.transaction import transaction
+from rota.workers.concurrency import event_loop
+from rota.workers.concurrency.forks import close_in_forks
+from rota.workers.execution.isolated import Isolated
 from rota.workers.hosted.line import Described, Order, Spec, decode, encode
 from rota.workers.hosted.reports import REPORTS, is_of_host
 from rota.workers.keep_schedules import ScheduleKeeper
-from rota.workers.running.isolated import Isolated
-from rota.workers.runtime import event_loop
-from rota.workers.runtime.forks import close_in_forks
 from rota.workers.service import Worker
 lazy from rota.sched.model.attempts import End
 lazy from rota.sched.model.states import State

@@ -1,6 +1,6 @@
 """Preserves the logs and stacks of attempts that run in a host's forked processes, in case such a process is killed.
 
-Each attempt writes its log to a *slot* in a file that the host shares with its forks (`workers/running/last_words.py`).
+Each attempt writes its log to a *slot* in a file that the host shares with its forks (`workers/execution/last_words.py`).
 """
 
 import faulthandler
@@ -11,8 +11,8 @@ from functools import cache
 
 from rota.workers.attempts.log_buffer import ReadLog
 from rota.workers.attempts.tracebacks import STACK
-from rota.workers.running import log_capture
-from rota.workers.running.last_words import ANSWER_SECONDS, LastWords
+from rota.workers.execution import log_capture
+from rota.workers.execution.last_words import ANSWER_SECONDS, LastWords
 lazy from rota.workers.attempts.attempt import Attempt
 
 SLOTS = 1024

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from multiprocessing.connection import Connection
 
-from rota.workers.runtime.shared_files import new_file
+from rota.workers.concurrency.shared_files import new_file
 
 
 class Lock(IntEnum):

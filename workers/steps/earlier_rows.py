@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 lazy from rota.sched.model.steps import Step
-lazy from rota.workers.runtime.run_queue import Timer
+lazy from rota.workers.concurrency.run_queue import Timer
 
 
 def keys_of(row: Step) -> list[str]:

@@ -31,7 +31,7 @@ from rota.workers.attempts.attempt import Attempt, Commit, Halt
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.commits.ended_blocks import note_dropped
 from rota.workers.commits.transaction import TURN, refuse_if_over
-from rota.workers.runtime.outlasting import outlasting
+from rota.workers.concurrency.outlasting import outlasting
 from rota.workers.steps.step_failures import StepStoppedError
 from rota.workers.steps.step_state import IN_STEP
 lazy from rota.sched.base.ids import RunKey

@@ -19,7 +19,7 @@ from rota.sched.model.steps import BY_NAME, Step, leaving_out
 from rota.workers.attempts.attempt import Halt
 from rota.workers.attempts.judge_attempt import sleep
 lazy from rota.sched.store.transaction import Work
-lazy from rota.workers.runtime.run_queue import Timer
+lazy from rota.workers.concurrency.run_queue import Timer
 lazy from rota.workers.steps.call import Call
 lazy from rota.workers.steps.step_outcomes import Outcomes
 lazy from rota.workers.steps.step_state import StepState

@@ -22,7 +22,7 @@ from rota.workers.attempts.attempt import Attempt, FailedStep, Halt
 from rota.workers.attempts.judge_attempt import judge, off_path, summary_of
 from rota.workers.commits.step_commits import StepCommits
 from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
-from rota.workers.runtime.outlasting import outlasting
+from rota.workers.concurrency.outlasting import outlasting
 from rota.workers.steps.journal import Journal, Missed
 from rota.workers.steps.step_failures import Failures, is_passing
 lazy from rota.sched.member.heartbeat import Trust

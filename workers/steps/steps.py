@@ -15,8 +15,8 @@ from rota.sched.store.transaction import Transaction, Work, run_awaited, run_now
 from rota.workers.attempts.attempt import Attempt, FailedStep, Halt
 from rota.workers.attempts.judge_attempt import describe, judge, verdict_in
 from rota.workers.commits.transaction import TURN, refuse_if_over
-from rota.workers.runtime.forks import running_loop
-from rota.workers.runtime.run_queue import QUEUE
+from rota.workers.concurrency.forks import running_loop
+from rota.workers.concurrency.run_queue import QUEUE
 from rota.workers.steps import log, stop_children
 from rota.workers.steps.call import Call
 from rota.workers.steps.step_failures import Failure, handled_error, is_passing

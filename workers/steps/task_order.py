@@ -15,8 +15,8 @@ from typing import Any
 from rota.sched.handlers.exceptions import Suspend
 from rota.sched.store.transaction import Work, run_awaited
 from rota.workers.attempts.attempt import Halt
-from rota.workers.runtime.forks import running_loop
-from rota.workers.runtime.run_queue import QUEUE, RunQueue, Timer
+from rota.workers.concurrency.forks import running_loop
+from rota.workers.concurrency.run_queue import QUEUE, RunQueue, Timer
 from rota.workers.steps.task_replay import Replay
 from rota.workers.steps.task_waits import Waits
 lazy from rota.sched.model.steps import Step

@@ -8,7 +8,7 @@ import time
 from rota.workers.steps import earlier_rows, step_parking
 from rota.workers.steps.journal import CANCELLED, Missed
 lazy from rota.sched.model.steps import Step
-lazy from rota.workers.runtime.run_queue import Timer
+lazy from rota.workers.concurrency.run_queue import Timer
 lazy from rota.workers.steps.call import Call
 lazy from rota.workers.steps.task_order import TaskOrder
 

@@ -14,7 +14,7 @@ from rota.sched.store.common.children import news_for_waits
 from rota.sched.store.transaction import run_awaited
 from rota.workers.steps import step_parking
 from rota.workers.steps.call import Call
-lazy from rota.workers.runtime.run_queue import Timer
+lazy from rota.workers.concurrency.run_queue import Timer
 lazy from rota.workers.steps.task_order import TaskOrder
 
 _SINGLY = 100

@@ -11,8 +11,8 @@ from typing import Any
 from rota.sched.handlers.exceptions import NoRetry, Suspend
 from rota.sched.model.steps import Step
 from rota.workers.commits.transaction import TURN
-from rota.workers.runtime.forks import running_loop
-from rota.workers.runtime.left_work import pool_works
+from rota.workers.concurrency.forks import running_loop
+from rota.workers.concurrency.left_work import pool_works
 from rota.workers.steps import step_parking
 from rota.workers.steps.journal import CANCELLED, Missed
 lazy from rota.sched.store.transaction import Work

@@ -30,7 +30,7 @@ from rota.sched.broker.postgres.link import STABLE, Stored, StoreLink
 from rota.sched.broker.postgres.marks import Mark
 from rota.sched.broker.topology import DEAD
 from rota.sched.store.postgres.connections.listener import Subscription
-from rota.sched.store.postgres.fragments import array
+from rota.sched.store.postgres.fragments.arrays import array
 lazy from rota.sched.broker.protocol import OnMessage, OnUp
 lazy from rota.sched.store.postgres.store import PostgresStore
 lazy from rota.sched.store.protocol import AsyncLink

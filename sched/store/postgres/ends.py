@@ -6,7 +6,8 @@ arguments are SQL over these rows.
 
 from collections.abc import Mapping, Sequence
 
-from rota.sched.store.postgres.fragments import ASLEEP, COPIED, COPIED_TO_HISTORY, columns
+from rota.sched.store.postgres.fragments.columns import COPIED, COPIED_TO_HISTORY, columns
+from rota.sched.store.postgres.fragments.conditions import ASLEEP
 
 _ATTEMPTS = ("attempt", "losses", "fence", "owner", "due_at", "claimed_at", "begun_at", "lineage", "backfill")
 HISTORY_COLUMNS = ("job_id", "scheduled_for", *COPIED_TO_HISTORY, *_ATTEMPTS, "errors")

@@ -8,7 +8,7 @@ from rota.sched.base.json_schema import UNSET
 from rota.sched.model.filters import Selection, escaped
 from rota.sched.model.text_search import SEALED, UNSET_FIELDS, in_value, part
 from rota.sched.store.postgres.causes import HAS_CAUSE
-from rota.sched.store.postgres.fragments import LAST_ACTIVE, OF_HANDLER
+from rota.sched.store.postgres.fragments.conditions import LAST_ACTIVE, OF_HANDLER
 
 ERROR_TEXTS = """concat(jsonb_path_query_array(errors, '$[*].* ? (@.type() == "string")'))"""
 """The texts in a run's errors, as JSON.

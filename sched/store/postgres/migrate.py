@@ -17,9 +17,9 @@ from rota.sched.store.common.live_members import refuse_if_live
 from rota.sched.store.common.migration_progress import reported
 from rota.sched.store.postgres import versions
 from rota.sched.store.postgres.connections import engines
+from rota.sched.store.postgres.connections.errors import translate
 from rota.sched.store.postgres.connections.forbid_commit import begin_lent
 from rota.sched.store.postgres.connections.hosts import Hosts
-from rota.sched.store.postgres.connections.link import translate
 from rota.sched.store.postgres.connections.session import for_migration
 
 TRIES = 30

@@ -28,7 +28,7 @@ create table rota.job (
   queue text not null,
   handler text not null,
   args jsonb not null,
-  json_order text,                           -- the order of the keys in `args` and `meta`, as JSON (sched/store/postgres/key_order.py)
+  json_order text,                           -- the order of the keys in `args` and `meta`, as JSON (sched/store/postgres/json_order.py)
   policy jsonb,                             -- the job's own options, such as retry and priority; and the meta and trace of its submit
   tenant text,
   submitter text,                           -- the AMQP user; empty for a message without user_id, null for other submits
@@ -650,7 +650,7 @@ create index order_note_due on rota.order_note (due_at);
 -- user's transaction call notify_at_commit, and a deferred trigger decides at the commit (docs/decisions/0018).
 create unlogged table rota.notice (         -- always empty: rows are inserted only to fire the trigger
   note text not null,                       -- a notification for the schedulers. A number is the Unix time at which a job is due.
-                                            -- `@KIND TIME QUEUE` also says where (`naming` in fragments.py). `=JOB` is for waiting clients
+                                            -- `@KIND TIME QUEUE` also says where (`naming` in fragments/notify.py). `=JOB` is for waiting clients
   delays integer not null                   -- how often SET CONSTRAINTS has fired the trigger too early
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_cost_delay = 0, vacuum_truncate = false);
 

@@ -14,22 +14,18 @@ from rota.sched.base.masks import mask
 from rota.sched.base.urls import direct_url, shown, split_url
 from rota.sched.store.common.forbid_commit import causes
 from rota.sched.store.first_use import method, static
+from rota.sched.store.postgres.base import Base
 from rota.sched.store.postgres.connections.direct import ListenLink, check_direct
+from rota.sched.store.postgres.connections.errors import day_is_missing
 from rota.sched.store.postgres.connections.forbid_commit import seal
 from rota.sched.store.postgres.connections.hosts import Hosts, for_libpq
-from rota.sched.store.postgres.connections.link import (
-    AsyncLink,
-    Link,
-    PlainRows,
-    day_is_missing,
-    driving,
-)
+from rota.sched.store.postgres.connections.link import AsyncLink, Link, driving
 from rota.sched.store.postgres.connections.listener import Listener
+from rota.sched.store.postgres.connections.plain_rows import PlainRows
 from rota.sched.store.postgres.connections.pooler_headroom import Headroom
 from rota.sched.store.postgres.connections.watch_ends import EndWatcher
 from rota.sched.store.postgres.create_history_days import make_history, prepare_history
 from rota.sched.store.postgres.jobs import submit
-from rota.sched.store.postgres.jobs.base import Base
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.transaction import Query, Steps, Transaction, Work, apart, run_awaited, run_now
 lazy import sqlalchemy as sa
@@ -37,42 +33,20 @@ lazy from rota.sched.model.attempts import End, Standing
 lazy from rota.sched.model.edits import Change, Resume, Update
 lazy from rota.sched.model.limits import LimitChange
 lazy from rota.sched.store.lane_store import LaneStore
+lazy from rota.sched.store.postgres import access, handlers, notifications
 lazy from rota.sched.store.postgres.connections import engines, user_writes
 lazy from rota.sched.store.postgres.connections.borrowed import run_on, run_on_async
 lazy from rota.sched.store.postgres.connections.outages import outages
-lazy from rota.sched.store.postgres.jobs import (
-    access,
-    admission,
-    apply,
-    backfill,
-    begin_and_end,
-    calendars,
-    changes,
-    claim,
-    earlier,
-    erase,
-    find_job,
-    fire_schedules,
-    handlers,
-    held,
-    limits,
-    mailboxes,
-    needs,
-    notifications,
-    on_conflict,
-    order,
-    rates,
-    receipts,
-    redrive,
-    start_signals,
-    steps,
-    streams,
-    urgent,
-)
+lazy from rota.sched.store.postgres.hosted import mailboxes, run_starts
+lazy from rota.sched.store.postgres.jobs import changes, erase, find_job, needs, on_conflict, order
 lazy from rota.sched.store.postgres.jobs.changes import wake_at_commit
+lazy from rota.sched.store.postgres.limits import admission, held, limits, rates
 lazy from rota.sched.store.postgres.migrate import upgrade, upgrade_sql
 lazy from rota.sched.store.postgres.reading import doctor, lists, names
+lazy from rota.sched.store.postgres.runs import begin_and_end, claim, earlier, receipts, redrive, urgent
+lazy from rota.sched.store.postgres.schedules import apply, backfill, calendars, fire_schedules
 lazy from rota.sched.store.postgres.search_path import keep_search_path, search_path_checks
+lazy from rota.sched.store.postgres.steps import start_signals, steps, streams
 lazy from rota.sched.store.postgres.upkeep import events, housekeeping, members, overdue, recipients, sweep
 lazy from rota.sched.store.user_writes import Patience, Write
 lazy from rota.sched.store.views import Check, Row
@@ -465,10 +439,10 @@ class PostgresStore(Base):
     post = static(lambda: mailboxes.post)
     take_letters = static(lambda: mailboxes.take_letters)
     count_letters = static(lambda: mailboxes.count_letters)
-    used_keys = static(lambda: mailboxes.used_keys)
-    queue_length = static(lambda: mailboxes.queue_length)
-    note_starts = static(lambda: mailboxes.note_starts)
-    has_started = static(lambda: mailboxes.has_started)
+    used_keys = static(lambda: find_job.used_keys)
+    queue_length = static(lambda: handlers.queue_length)
+    note_starts = static(lambda: run_starts.note_starts)
+    has_started = static(lambda: run_starts.has_started)
 
     append_entries = static(lambda: streams.append_entries)
     stream_totals = static(lambda: streams.stream_totals)

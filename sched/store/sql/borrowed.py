@@ -14,7 +14,8 @@ from rota.sched.store.common.wrong_connection import (
     without_tables,
     wrong_connection,
 )
-from rota.sched.store.sql.link import code_of, drive, is_contention, translate
+from rota.sched.store.sql.errors import code_of, is_contention, translate
+from rota.sched.store.sql.link import drive
 from sqlalchemy import exc
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
 from sqlalchemy.orm import Session, scoped_session

@@ -68,3 +68,20 @@ def in_portions(statement: sa.Executable, keys: Iterable[Any]) -> Steps[list[Any
     for some in portions(keys):
         rows += yield Query(statement, {"keys": some})
     return rows
+
+
+def delete_some(table: sa.Table, over: sa.ColumnElement[bool]) -> Steps[int]:
+    """Deletes up to MOST_KEYS rows that match the condition `over`, and skips locked ones. Returns their number."""
+    rows = yield Query(sa.select(*table.primary_key).where(over).limit(MOST_KEYS).with_for_update(skip_locked=True))
+    yield from delete_keys(table, map(tuple, rows))
+    return len(rows)
+
+
+def delete_keys(table: sa.Table, keys: Iterable[tuple[Any, ...]]) -> Steps[None]:
+    """Deletes rows by primary key.
+
+    Without the extra condition on the first column, SQLite and MariaDB read the whole table.
+    """
+    for some in portions(keys):
+        first = table.c[0].in_([key[0] for key in some])
+        yield Query(Delete(table).where(first, sa.tuple_(*table.primary_key).in_(some)))

@@ -9,7 +9,7 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.store.common.forbid_commit import CHANGED, causes, forbidden, with_driver
-from rota.sched.store.sql.link import code_of
+from rota.sched.store.sql.errors import code_of
 from sqlalchemy import exc
 from sqlalchemy.engine import AdaptedConnection
 

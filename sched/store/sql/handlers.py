@@ -8,6 +8,7 @@ from datetime import datetime
 import sqlalchemy as sa
 from rota.sched.base.durations import shifted
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, unknown
+from rota.sched.model.states import is_queued, states_that
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import insert_missing
 from rota.sched.store.sql.drivers import MYSQL
@@ -120,3 +121,11 @@ def no_such_queue(name: str) -> Steps[NotFound]:
 
 def has_queue(name: str) -> Steps[bool]:
     return bool((yield Query(sa.select(t.queue.c.queue).where(t.queue.c.queue == name))))
+
+
+@transaction(reads=True)
+def queue_length(store: Base, queue: str) -> Steps[int]:
+    j, r, count, now = t.job.c, t.run.c, sa.select(sa.func.count()), (yield from store.now())
+    jobs = count.where(j.queue == queue, ~j.is_schedule, ~j.paused, j.waits_for.is_(None), j.next_run_at <= now)
+    runs = count.where(r.queue == queue, r.state.in_(states_that(is_queued)))
+    return sum(number for (number,) in (yield Query(sa.union_all(jobs, runs))))

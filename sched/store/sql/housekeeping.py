@@ -11,7 +11,7 @@ from rota.sched.store.common.late_lists import forget_late
 from rota.sched.store.common.limits.pauses import forget_pause_of_all
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
 from rota.sched.store.common.sweep_calendars import sweep_all
-from rota.sched.store.sql import mailboxes, steps, streams
+from rota.sched.store.sql import mailboxes, run_starts, steps, streams
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import Delete, portions
 from rota.sched.store.sql.clock_changes import follow_clock
@@ -56,6 +56,7 @@ async def keep_house(store: Base, link: AsyncLink, keep: float | None, drop: Dro
     await forget_edges(store, link)
     for forget in (
         mailboxes.forget(store),
+        run_starts.forget(),
         steps.forget(store, keep),
         streams.forget(store, keep),
         forget_late(store, keep),

@@ -12,22 +12,27 @@ could write to a log that the parent has deleted. So a fork waits for the lock, 
 import asyncio
 import math
 import os
-import re
 import threading
 import time
 import weakref
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, nullcontext, suppress
+from contextlib import nullcontext, suppress
 from contextvars import ContextVar, copy_context
 from dataclasses import replace
 from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import duration_text
-from rota.sched.base.errors import NotMigrated, RotaError, StoreFault, Unreachable, UsageError
-from rota.sched.store.common.connection_limit import refusal_in, refused
+from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.store.sql.drivers import MYSQL
+from rota.sched.store.sql.errors import (
+    LOCK_TIMEOUT,
+    code_of,
+    collided,
+    is_locked,
+    right_server,
+    translate,
+)
 from rota.sched.store.transaction import Query, Steps, Transaction
 from sqlalchemy import exc
 
@@ -104,17 +109,6 @@ TRIES = 8
 """The most tries of a transaction that collides with another one."""
 READS = "rota_reads"
 """The key in `Connection.info` that says whether the next transaction only reads."""
-_LOCK_TIMEOUT = 1205
-_COLLISIONS = {_LOCK_TIMEOUT, 1213, 1020}
-"""MySQL's errors for a lock timeout, a deadlock, and a row that has changed."""
-_MISSING = {1146, 1054}
-"""MySQL's errors for a missing table and a missing column."""
-_READ_ONLY = {1792, 1836, 1874}
-"""MySQL's errors for a transaction, a server and an InnoDB that are read-only."""
-_NO_CONNECTION = {2003, 2013}
-"""The drivers' errors for a server that cannot be reached, and for a connection that was lost."""
-_FORBIDDEN = 1290
-"""MySQL's error for a statement that an option of the server forbids, such as `--read-only`."""
 
 
 _WRITERS: dict[int, tuple[str | None, int]] = {}
@@ -135,47 +129,6 @@ def note_writers(engine: sa.Engine) -> None:
 
     for event, listener in (("begin", begin), ("commit", end), ("rollback", end)):
         sa.event.listen(engine, event, listener)
-
-
-_SETTINGS = {
-    "sql_safe_updates": "0",
-    "sql_select_limit": f"{2**64 - 1}",
-    "sql_big_selects": "1",
-    "completion_type": "NO_CHAIN",
-}
-
-
-def use_own_settings(engine: sa.Engine) -> None:
-    """Overrides the defaults of a server or user that would cut, refuse or chain Rota's statements in MariaDB and MySQL.
-
-    It sets only those that differ, because a proxy may stop sharing a session after a SET. It refuses TiDB.
-    """
-
-    @sa.event.listens_for(engine, "connect", insert=True)
-    def set_up(connection: Any, _record: object) -> None:
-        with closing(connection.cursor()) as cursor:
-            cursor.execute("select version() limit 1")
-            (version,) = cursor.fetchone()
-            if "TiDB" in version:
-                raise UsageError(
-                    f"the store is TiDB ({version}), whose SKIP LOCKED takes no lock, so jobs would run twice: "
-                    "use Postgres, MariaDB or MySQL"
-                )
-            limit = "max_statement_time" if "MariaDB" in version else "max_execution_time"
-            wanted = {**_SETTINGS, limit: "0"}
-            cursor.execute(f"select {', '.join(f'@@{name}' for name in wanted)} limit 1")
-            found = dict(zip(wanted, cursor.fetchone(), strict=True))
-            if changes := [f"{name} = {value}" for name, value in wanted.items() if str(found[name] or 0) != value]:
-                cursor.execute(f"set {', '.join(changes)}")
-
-
-def leave_read_only(engine: sa.Engine) -> None:
-    """Treats a connection that cannot write as lost. After a failover, only a new connection reaches the new primary."""
-
-    @sa.event.listens_for(engine, "handle_error")
-    def leave(context: Any) -> None:
-        if _read_only(context.sqlalchemy_exception):
-            context.is_disconnect = True
 
 
 _SQLITE_LOCK = threading.RLock()
@@ -237,7 +190,7 @@ class Link:
             try:
                 return self._once(txn, deadline)
             except exc.DBAPIError as error:
-                if _locked(error):
+                if is_locked(error):
                     raise _LockedError from error
                 if not self._sqlite and time.monotonic() >= deadline:
                     late = _late(
@@ -247,7 +200,7 @@ class Link:
                     raise late from error
                 # The connection may have been closed since its last use. Nothing is written before the commit.
                 closed = kept and error.connection_invalidated and not self._committing
-                if tries == TRIES or not (closed or _collided(error)) or (hasty and code_of(error) == _LOCK_TIMEOUT):
+                if tries == TRIES or not (closed or collided(error)) or (hasty and code_of(error) == LOCK_TIMEOUT):
                     raise translate(error) from error
             finally:
                 if self._connection is not None and self._connection.invalidated:
@@ -268,7 +221,7 @@ class Link:
         return value
 
     def _open(self, deadline: float) -> sa.Connection:
-        with _right_server():
+        with right_server():
             self._connection = connect(self._engine, deadline)
         if self._sqlite:
             _OPEN.add(self)
@@ -332,82 +285,3 @@ def drive[T](connection: sa.Connection, steps: Steps[T]) -> T:
         return value
     finally:
         steps.close()
-
-
-@contextmanager
-def translated() -> Iterator[None]:
-    """Raises Rota's errors instead of SQLAlchemy's."""
-    try:
-        with _right_server():
-            yield
-    except exc.DBAPIError as error:
-        raise translate(error) from error
-
-
-@contextmanager
-def _right_server() -> Iterator[None]:
-    """Explains SQLAlchemy's refusal of a MySQL server for a `mariadb://` URL."""
-    try:
-        yield
-    except exc.InvalidRequestError as error:
-        if "not a MariaDB variant" not in str(error):
-            raise
-        raise UsageError("the store's URL begins with mariadb://, but the server is MySQL: write mysql://") from error
-
-
-def translate(error: exc.DBAPIError) -> RotaError:
-    """Converts a driver's error to one of Rota's, with a remedy."""
-    text = str(error.orig).strip().partition("\n")[0]
-    code = code_of(error)
-    if code in _MISSING or text.startswith(("no such table", "no such column")):
-        return NotMigrated(f"the store has no schema for this version of Rota ({text}): run `rota migrate`")
-    if error.statement is None and (reason := refusal_in(error.orig or error)):
-        return refused(reason)
-    if _read_only(error):
-        return Unreachable(
-            f"the store is read-only: {text}; wait for the failover to end, or point ROTA_STORE at the primary"
-        )
-    if "CERTIFICATE_VERIFY_FAILED" in text:
-        return Unreachable(
-            f"the store's certificate is not trusted: {text}; give its CA with ssl-ca=FILE in "
-            "the URL. ssl-mode=VERIFY_CA skips the check of the host name, and ssl-mode=REQUIRED without ssl-ca skips all checks"
-        )
-    if isinstance(error, exc.OperationalError | exc.InterfaceError) or error.connection_invalidated:
-        outage = Unreachable(f"the store cannot be used: {text}; is the server running, and is ROTA_STORE right?")
-        outage.unknown = error.connection_invalidated
-        return outage
-    return StoreFault(f"the store rejected a statement: {type(error).__name__}: {text}")
-
-
-def is_outage(error: exc.DBAPIError) -> bool:
-    """Whether an error of a handler's transaction was caused by an outage. A locked SQLite file counts as an outage."""
-    unconnected = error.statement is None and (code_of(error) in _NO_CONNECTION or refusal_in(error.orig or error))
-    return error.connection_invalidated or _locked(error) or bool(unconnected)
-
-
-def is_contention(error: BaseException) -> bool:
-    """Whether a statement of a handler has failed because another transaction was in the way."""
-    return isinstance(error, exc.DBAPIError) and (_locked(error) or code_of(error) in _COLLISIONS)
-
-
-def _collided(error: exc.DBAPIError) -> bool:
-    """Whether another transaction was in the way. An integrity error means that it has just stored the same row."""
-    return isinstance(error, exc.IntegrityError) or is_contention(error)
-
-
-def _read_only(error: BaseException | None) -> bool:
-    if not isinstance(error, exc.DBAPIError):
-        return False
-    return code_of(error) in _READ_ONLY or (
-        code_of(error) == _FORBIDDEN and bool(re.search("read.only", str(error.orig)))
-    )
-
-
-def _locked(error: exc.DBAPIError) -> bool:
-    return "database is locked" in str(error.orig)
-
-
-def code_of(error: exc.DBAPIError) -> int | None:
-    """The number of an error of MariaDB or MySQL."""
-    args = getattr(error.orig, "args", ())
-    return args[0] if args and isinstance(args[0], int) else None

@@ -1,28 +1,30 @@
-"""Mailboxes, queue lengths and records of starts in the SQL store, for the workers of other frameworks.
-
-A *mailbox* is a temporary queue for their commands, replies and events (`sched/store/common/mailboxes.py`). A
-*record of a start* has the latest attempt of a run whose hosted task has really started.
+"""Mailboxes in the SQL store: temporary queues for commands, replies and events (`sched/store/common/mailboxes.py`).
 
 `post` and `take_letters` begin without SQLite's write lock, because most calls write nothing. If SQLite refuses a later
 write, the transaction is repeated.
 """
 
 import uuid
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import shifted
-from rota.sched.model.states import STATES, is_queued, states_that
 from rota.sched.store.common.mailboxes import check_names, fitting
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.by_primary_key import KEYS, MOST_KEYS, Delete, in_portions, locking, portions
+from rota.sched.store.sql.by_primary_key import (
+    KEYS,
+    MOST_KEYS,
+    Delete,
+    delete_some,
+    in_portions,
+    locking,
+)
 from rota.sched.store.transaction import Query, Steps, transaction
-lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.store.features import Binding
 lazy from rota.sched.store.sql.base import Base
 
-_m, _b, _l, _s = t.mailbox_lease.c, t.mailbox_binding.c, t.mailbox_letter.c, t.run_start.c
+_m, _b, _l = t.mailbox_lease.c, t.mailbox_binding.c, t.mailbox_letter.c
 _NOW: Any = sa.bindparam("now")
 _NAMED = sa.select(_m.lease, _m.name).where(_m.id == sa.bindparam("target"), _m.until > _NOW)
 _BOUND = sa.select(_m.lease, _b.routing_key).where(
@@ -53,7 +55,7 @@ def keep_mailbox(store: Base, name: str, bindings: Sequence[Binding], seconds: f
         if (id_ := t.key_id(key, f"{lease}{exchange}")) not in known
     ]:
         yield Query(sa.insert(t.mailbox_binding), new)
-    yield from _forget(t.mailbox_lease, _m.until <= now)
+    yield from delete_some(t.mailbox_lease, _m.until <= now)
 
 
 @transaction()
@@ -93,53 +95,14 @@ def count_letters(store: Base, name: str) -> Steps[int]:
     return int((yield Query(count, {"keys": [t.key_id(name)], "now": (yield from store.now())}))[0][0])
 
 
-@transaction(reads=True)
-def queue_length(store: Base, queue: str) -> Steps[int]:
-    j, r, count, now = t.job.c, t.run.c, sa.select(sa.func.count()), (yield from store.now())
-    jobs = count.where(j.queue == queue, ~j.is_schedule, ~j.paused, j.waits_for.is_(None), j.next_run_at <= now)
-    runs = count.where(r.queue == queue, r.state.in_(states_that(is_queued)))
-    return sum(number for (number,) in (yield Query(sa.union_all(jobs, runs))))
-
-
-@transaction()
-def note_starts(starts: Sequence[tuple[RunKey, int]]) -> Steps[None]:
-    if latest := dict(starts):
-        yield from _delete(t.run_start, latest)
-        yield Query(sa.insert(t.run_start), [{**key._asdict(), "attempt": latest[key]} for key in sorted(latest)])
-
-
-@transaction(reads=True)
-def has_started(key: RunKey, attempt: int) -> Steps[bool]:
-    return bool((yield Query(sa.select(_s.attempt).where(t.of_run(t.run_start, key), _s.attempt == attempt))))
-
-
 @transaction()
 def forget(store: Base) -> Steps[bool]:
-    """Deletes a batch of expired mail, and of the start records of ended runs. Returns whether more may be left."""
-    now, r, more = (yield from store.now()), t.run.c, False
-    live = sa.exists().where(r.job_id == _s.job_id, r.scheduled_for == _s.scheduled_for, r.state.in_(STATES))
+    """Deletes a batch of expired mail. Returns whether more may be left."""
+    now, more = (yield from store.now()), False
     for table, over in (
         (t.mailbox_lease, _m.until <= now),
         (t.mailbox_binding, ~sa.exists().where(_m.lease == _b.lease)),
         (t.mailbox_letter, (_l.until <= now) | ~sa.exists().where(_m.lease == _l.lease)),
-        (t.run_start, ~live),
     ):
-        more |= (yield from _forget(table, over)) == MOST_KEYS
+        more |= (yield from delete_some(table, over)) == MOST_KEYS
     return more
-
-
-def _forget(table: sa.Table, over: sa.ColumnElement[bool]) -> Steps[int]:
-    """Deletes up to MOST_KEYS rows that match the condition `over`, and skips locked ones. Returns their number."""
-    rows = yield Query(sa.select(*table.primary_key).where(over).limit(MOST_KEYS).with_for_update(skip_locked=True))
-    yield from _delete(table, map(tuple, rows))
-    return len(rows)
-
-
-def _delete(table: sa.Table, keys: Iterable[tuple[Any, ...]]) -> Steps[None]:
-    """Deletes rows by primary key.
-
-    Without the extra condition on the first column, SQLite and MariaDB read the whole table.
-    """
-    for some in portions(keys):
-        first = table.c[0].in_([key[0] for key in some])
-        yield Query(Delete(table).where(first, sa.tuple_(*table.primary_key).in_(some)))

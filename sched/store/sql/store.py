@@ -20,22 +20,11 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.borrowed import run_on, run_on_async
 from rota.sched.store.sql.drivers import MYSQL, Address
+from rota.sched.store.sql.errors import is_contention, is_outage, translate, translated
 from rota.sched.store.sql.forbid_commit import free_lock, seal
-from rota.sched.store.sql.link import (
-    READS,
-    AsyncLink,
-    Link,
-    drive,
-    is_contention,
-    is_outage,
-    leave_read_only,
-    limit_connecting,
-    note_writers,
-    translate,
-    translated,
-    use_own_settings,
-)
+from rota.sched.store.sql.link import READS, AsyncLink, Link, drive, limit_connecting, note_writers
 from rota.sched.store.sql.migrate import creation_sql, upgrade
+from rota.sched.store.sql.mysql_session import leave_read_only, use_own_settings
 from rota.sched.store.sql.mysql_watch import ProcessList, watch
 from rota.sched.store.sql.user_variables import FAIL_IF_SET, RESTORE, execute_restoring
 from rota.sched.store.user_writes import Patience, Write, execute_each
@@ -75,6 +64,7 @@ lazy from rota.sched.store.sql import (
     receipts,
     recipients,
     redrive,
+    run_starts,
     start_signals,
     steps,
     streams,
@@ -471,9 +461,9 @@ class SqlStore(Base):
     post = method(lambda: mailboxes.post)
     take_letters = method(lambda: mailboxes.take_letters)
     count_letters = method(lambda: mailboxes.count_letters)
-    queue_length = method(lambda: mailboxes.queue_length)
-    note_starts = static(lambda: mailboxes.note_starts)
-    has_started = static(lambda: mailboxes.has_started)
+    queue_length = method(lambda: handlers.queue_length)
+    note_starts = static(lambda: run_starts.note_starts)
+    has_started = static(lambda: run_starts.has_started)
 
     append_entries = method(lambda: streams.append_entries)
     stream_totals = method(lambda: streams.stream_totals)

@@ -3,7 +3,7 @@
 from pydantic import BaseModel, SecretStr
 from rota import App, Context
 from rota.sched.model.approvals import Asking, ToolCall
-from rota.workers.running.adapters import AdaptedRun
+from rota.workers.execution.adapters import AdaptedRun
 
 app = App("desk")
 

@@ -203,7 +203,7 @@ def test_the_guides_test_of_real_members_passes(engine, tmp_path):
 
 
 def test_the_guide_installs_rota_and_its_units_on_a_host(engine):
-    before = "mkdir /clone; cd /source; cp -r pyproject.toml README.md LICENSE sched workers cli docs /clone; cd /clone"
+    before = "mkdir /clone; cd /source; cp -r pyproject.toml README.md LICENSE api contrib sched workers cli docs /clone; cd /clone"
     after = (
         "runuser -u rota -- /opt/app/venv/bin/rota --version; ls /etc/systemd/system; stat -c %U:%a /etc/rota/rota.env"
     )

@@ -15,7 +15,7 @@ from typing import Any
 
 from rota import App, Cancel, Context, NoRetry, Retry, RetryAfter, Snooze
 from rota.commands import rota_command
-from rota.workers.running import isolated_child
+from rota.workers.execution import isolated_child
 
 app = App("isolated")
 INSERT = "insert into isolated_effect values (%s, %s)"

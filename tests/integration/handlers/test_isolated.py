@@ -22,9 +22,9 @@ from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import policy
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
-from rota.workers.running import isolated
-from rota.workers.running.isolated import CannotStart, Isolated, ProcessDied
-from rota.workers.runtime import programs
+from rota.workers.concurrency import programs
+from rota.workers.execution import isolated
+from rota.workers.execution.isolated import CannotStart, Isolated, ProcessDied
 
 from tests.conftest import BOUND
 from tests.integration.conftest import DEMO, Fleet, alive

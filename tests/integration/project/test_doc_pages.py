@@ -254,7 +254,7 @@ def test_the_installation_works(folder, monkeypatch):
     assert others.replace("\n", " && ") == commands.replace("\n", " && "), "both pages give the same commands"
     for name in ("pyproject.toml", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, folder)
-    for name in ("sched", "workers", "cli"):
+    for name in ("api", "contrib", "sched", "workers", "cli"):
         shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
     monkeypatch.setenv("PYTHONPATH", sysconfig.get_path("purelib"))
     monkeypatch.setenv("PIP_NO_INDEX", "1")

@@ -7,7 +7,7 @@ import pytest
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import ALIVE, ELSEWHERE, DeadFilter, Redrive
-from rota.sched.store.postgres.fragments import WAKE_CHANNEL
+from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL
 from rota.sched.store.transaction import Query, transaction
 from rota.sched.timing.schedule import Once, Schedule
 

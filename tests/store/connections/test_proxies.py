@@ -11,7 +11,7 @@ import pytest
 from rota.sched.scheduler.claims import scheduling_of
 from rota.sched.store import open_store
 from rota.sched.store.postgres.connections import hosts, own_session
-from rota.sched.store.postgres.fragments import CANCEL_NOTE, WAKE_CHANNEL
+from rota.sched.store.postgres.fragments.notify import CANCEL_NOTE, WAKE_CHANNEL
 
 from tests.chaos import proxy
 from tests.waiting import BOUND, until_async

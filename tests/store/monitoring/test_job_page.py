@@ -9,7 +9,7 @@ from rota import CancelledRun, Context, Retry, every
 from rota.cli.web import gaps
 from rota.sched.base.ids import short
 from rota.sched.model.approvals import Asking, ToolCall
-from rota.workers.running.adapters import AdaptedRun
+from rota.workers.execution.adapters import AdaptedRun
 
 from tests.store.monitoring import test_confirmations
 from tests.store.monitoring.test_screens import send, text

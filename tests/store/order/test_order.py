@@ -26,7 +26,7 @@ from rota.sched.model.order import Continuing
 from rota.sched.model.request import new_job
 from rota.sched.store.common import order as lines
 from rota.sched.store.common.needs import waiters
-from rota.sched.store.postgres.connections.link import translate
+from rota.sched.store.postgres.connections.errors import translate
 from rota.testing import Sandbox
 
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers

@@ -29,10 +29,10 @@ from rota.sched.scheduler.lanes import TRAIL, LaneBook
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.store import open_store
 from rota.sched.store.conformance.limits import _Gate
-from rota.sched.store.postgres.fragments import SLOT_NOTE, WAKE_CHANNEL
-from rota.sched.store.postgres.jobs import notifications
-from rota.sched.store.postgres.jobs.notifications import _hear
+from rota.sched.store.postgres import notifications
+from rota.sched.store.postgres.fragments.notify import SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.postgres.jobs.order import NOTES
+from rota.sched.store.postgres.notifications import _hear
 from rota.sched.store.values import NewMember
 from rota.sched.timing.schedule import Once, Schedule
 

@@ -8,7 +8,7 @@ import sqlalchemy as sa
 from rota import Unreachable
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.store import open_store
-from rota.sched.store.postgres.jobs import mailboxes as in_postgres
+from rota.sched.store.postgres.hosted import mailboxes as in_postgres
 
 from tests import trust
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers

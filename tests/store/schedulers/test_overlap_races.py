@@ -16,7 +16,7 @@ from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.store.common.submit import submit_jobs
-from rota.sched.store.postgres.fragments import WAKE_CHANNEL
+from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL
 from rota.sched.timing.schedule import Schedule
 
 from tests.conftest import BOUND

@@ -19,7 +19,7 @@ import pytest
 from rota.sched.base.errors import UsageError
 from rota.sched.model.edits import Pause, Resume, Trigger, Update
 from rota.sched.store.conformance import House
-from rota.sched.store.postgres.fragments import WAKE_CHANNEL
+from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL
 from rota.sched.timing.schedule import Schedule, cron, every
 from rota.sched.timing.ticks import next_tick
 
@@ -95,7 +95,7 @@ async def test_each_tick_runs_once_despite_changes_at_any_time(year, seed):
 @pytest.mark.tier("long")
 @pytest.mark.parametrize("overlap", ["skip", "wait", "cancel_other"])
 async def test_changes_neither_lose_a_tick_nor_make_runs_overlap(year, overlap):
-    """Without the gate of the job in `gates` (sched/store/postgres/fragments.py) a tick that waits for its jitter overlaps a live run."""
+    """Without the gate of the job in `gates` (sched/store/postgres/fragments/gates.py) a tick that waits for its jitter overlaps a live run."""
     draw = random.Random(overlap)
 
     def hold(_):

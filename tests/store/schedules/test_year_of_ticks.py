@@ -154,7 +154,7 @@ def expected(ticks: list[datetime], misfire: str, overlap: str) -> tuple[set[dat
 
 @pytest.mark.tier("long")
 async def test_every_tick_of_a_year_runs_or_is_skipped_with_a_reason(year):
-    """Without `moved` of ADVANCE (sched/store/postgres/jobs/fire_schedules.py) ticks are repeated, and without `skipped` they are missing."""
+    """Without `moved` of ADVANCE (sched/store/postgres/schedules/fire_schedules.py) ticks are repeated, and without `skipped` they are missing."""
     jobs: dict[str, tuple[str, str, str]] = {}
     for kind, misfire, overlap in product(KINDS, MISFIRE, get_args(Overlap)):
         schedule = Schedule(**KINDS[kind][0], misfire=misfire, overlap=overlap)

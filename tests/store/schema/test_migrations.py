@@ -10,7 +10,7 @@ import pytest
 from rota import NotMigrated, Refused, Unreachable
 from rota.sched.store import open_store
 from rota.sched.store.postgres import migrate, versions
-from rota.sched.store.postgres.fragments import tick
+from rota.sched.store.postgres.fragments.columns import tick
 from servers import process
 
 from tests.conftest import BOUND

@@ -15,19 +15,13 @@ from rota.sched.model.limits import SetLimit
 from rota.sched.model.urgent import UrgentLane
 from rota.sched.scheduler import pacing
 from rota.sched.store.postgres.connections.session import Session
-from rota.sched.store.postgres.fragments import array
-from rota.sched.store.postgres.jobs import (
-    admission,
-    begin_and_end,
-    earlier,
-    fire_schedules,
-    limits,
-    needs,
-    order,
-    urgent,
-)
-from rota.sched.store.postgres.jobs.claim import POLL, PROBE, READY, URGENT_READY, claim_text
+from rota.sched.store.postgres.fragments.arrays import array
+from rota.sched.store.postgres.jobs import needs, order
+from rota.sched.store.postgres.limits import admission, limits
 from rota.sched.store.postgres.reading import lists
+from rota.sched.store.postgres.runs import begin_and_end, earlier, urgent
+from rota.sched.store.postgres.runs.claim import POLL, PROBE, READY, URGENT_READY, claim_text
+from rota.sched.store.postgres.schedules import fire_schedules
 from rota.sched.store.postgres.upkeep import clock_changes, housekeeping
 from rota.sched.store.postgres.upkeep import sweep as sweeping
 from rota.sched.store.transaction import Query, transaction
@@ -254,7 +248,7 @@ def test_the_number_of_runs_of_one_job_does_not_slow_down_their_begin(house):
 
 
 def test_a_new_store_claims_as_fast_as_an_old_one(house):
-    """The statistics are from a time when the store was nearly empty. Without SAME_JOB (sched/store/postgres/fragments.py), each claim
+    """The statistics are from a time when the store was nearly empty. Without SAME_JOB (sched/store/postgres/fragments/conditions.py), each claim
     compared each of its jobs with all stored ones.
     """
     member = house.join()
@@ -436,7 +430,7 @@ def test_outdated_statistics_do_not_stall_sweeps(house):
 
 @pytest.mark.tier("long")
 def test_claims_skip_dead_rows_that_an_old_snapshot_keeps(house, store_url, monkeypatch):
-    """Without the low watermarks in POLL, CLAIM and READY (sched/store/postgres/jobs/claim.py) each one reads all dead rows."""
+    """Without the low watermarks in POLL, CLAIM and READY (sched/store/postgres/runs/claim.py) each one reads all dead rows."""
     monkeypatch.setattr(pacing, "DEEP", timedelta(seconds=0))
     monkeypatch.setattr(pacing.Polls, "note_writers", lambda *_: None)  # other tests have transactions on this server
     member = house.join()
@@ -491,7 +485,7 @@ def _alone(sql: str, params: Any = None) -> Any:
 
 
 def test_sweeps_and_status_skip_dead_rows_that_an_old_snapshot_keeps(house, store_url):
-    """While the snapshot is open, deleted rows cannot be vacuumed. Without ALIVE (sched/store/postgres/fragments.py), or if TURN
+    """While the snapshot is open, deleted rows cannot be vacuumed. Without ALIVE (sched/store/postgres/fragments/conditions.py), or if TURN
     (sweep.py) did not move its low watermark, these statements would read them all.
     """
     scheduler, worker = house.join(), house.join("worker")

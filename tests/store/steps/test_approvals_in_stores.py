@@ -7,7 +7,7 @@ import pytest
 from rota import AsyncClient, Client, Conflict, Context, Refused, every
 from rota.sched.client import approvals
 from rota.sched.model.approvals import Asking, ToolCall
-from rota.workers.running.adapters import AdaptedRun
+from rota.workers.execution.adapters import AdaptedRun
 
 from tests.store.monitoring.test_filters_in_interfaces import rota
 from tests.store.steps import test_steps_interfaces

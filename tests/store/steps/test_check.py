@@ -11,7 +11,7 @@ from rota import App, Context, Snooze, after, every
 from rota.cli.main import app as command_line
 from rota.testing import Sandbox
 from rota.workers.check_deploy import DeployCheck
-from rota.workers.runtime import event_loop
+from rota.workers.concurrency import event_loop
 from typer.testing import CliRunner
 
 from tests.store.steps.test_steps import INSERT, shop

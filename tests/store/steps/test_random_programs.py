@@ -13,9 +13,9 @@ import uvloop
 from rota import App, Client, Context, Refused, after
 from rota.sched.model.attempts import Standing
 from rota.workers.commits.connection_pools import Pools
-from rota.workers.running.context import RunContext
-from rota.workers.runtime import event_loop
-from rota.workers.runtime.run_queue import with_routing
+from rota.workers.concurrency import event_loop
+from rota.workers.concurrency.run_queue import with_routing
+from rota.workers.execution.context import RunContext
 from rota.workers.simulated import SimulatedWorker, Trusted
 from rota.workers.steps import step_parking
 

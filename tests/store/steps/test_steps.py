@@ -16,13 +16,13 @@ from rota import App, Client, Conflict, Context, Limit, NoRetry, NotFound, Refus
 from rota.sched.base.errors import Superseded, Unreachable
 from rota.sched.model import steps as rules
 from rota.sched.model.attempts import Standing
-from rota.sched.store.postgres.connections.link import translate
+from rota.sched.store.postgres.connections.errors import translate
 from rota.workers.commits import step_commits
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.commits.group_commit import Failure
-from rota.workers.running.context import RunContext
-from rota.workers.running.failure_log import log_attempt
-from rota.workers.runtime import event_loop
+from rota.workers.concurrency import event_loop
+from rota.workers.execution.context import RunContext
+from rota.workers.execution.failure_log import log_attempt
 from rota.workers.simulated import SimulatedWorker, Trusted
 from rota.workers.steps import step_parking
 

@@ -23,7 +23,7 @@ from rota import (
     every,
     step,
 )
-from rota.workers.running import stream as stream_module
+from rota.workers.execution import stream as stream_module
 
 from tests.store.steps.test_steps import DAY, INSERT, shop
 from tests.store.stores import POSTGRES, on, on_every_store

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from psycopg.types.string import TextLoader
 from rota import Call, Context, DeadRun, NoRetry, after, every
 from rota.sched.base.storable import jsonb_place
-from rota.sched.store.postgres.key_order import in_order, job_order, order_of
+from rota.sched.store.postgres.json_order import in_order, job_order, order_of
 from rota.sched.store.views import Filter
 
 from tests.store.steps import test_children

@@ -11,7 +11,7 @@ from rota import Client, Submission, after, at
 from rota.sched.base.errors import UsageError
 from rota.sched.model.job import Call
 from rota.sched.model.request import new_job
-from rota.sched.store.postgres.fragments import WAKE_CHANNEL
+from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL
 from rota.sched.timing.schedule import Once
 
 from tests.store.stores import drive

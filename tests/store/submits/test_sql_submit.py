@@ -12,7 +12,7 @@ from rota import Client, after, at
 from rota.sched.base.sizes import ARGS_LIMIT, HIGHEST_LIMIT
 from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
-from rota.sched.store.postgres.fragments import WAKE_CHANNEL
+from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL
 
 from tests import trust
 from tests.store.conftest import heard

@@ -23,7 +23,7 @@ from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.commits.ended_blocks import conclude
-from rota.workers.running.context import RunContext
+from rota.workers.execution.context import RunContext
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker

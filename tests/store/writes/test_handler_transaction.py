@@ -18,7 +18,7 @@ from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits import ended_blocks
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.commits.ended_blocks import conclude
-from rota.workers.running.context import RunContext
+from rota.workers.execution.context import RunContext
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 pytestmark = pytest.mark.tier("core")

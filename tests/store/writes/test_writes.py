@@ -22,7 +22,7 @@ from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits import committers, group_commit
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.commits.ended_blocks import conclude
-from rota.workers.running.context import RunContext
+from rota.workers.execution.context import RunContext
 from rota.workers.simulated import Trusted
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 

@@ -110,7 +110,7 @@ def test_an_answer_that_a_fallback_rejects_counts_too():
 def test_a_broken_stream_counts_and_a_replay_does_not(monkeypatch):
     app, spent = App("agents"), []
     agent = helper(FunctionModel(stream_function=breaking), stream=True, limit=QUOTA, retry=Retry(attempts=2))
-    monkeypatch.setattr("rota.workers.running.spending.Spending.add", lambda *args: spent.append(args[-1]))
+    monkeypatch.setattr("rota.workers.execution.spending.Spending.add", lambda *args: spent.append(args[-1]))
 
     @app.handler(limit=QUOTA)
     async def answer(ctx: Context, tokens: int = 0) -> None:

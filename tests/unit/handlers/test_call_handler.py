@@ -23,7 +23,7 @@ from asgiref.sync import async_to_sync
 from pydantic import BaseModel
 from rota import App, Context, Retry, UsageError, current_run
 from rota.testing import Sandbox
-from rota.workers.runtime import event_loop
+from rota.workers.concurrency import event_loop
 
 ID = UUID("0199c1d2-7b31-7c0e-8000-000000000001")
 tenant = ContextVar("tenant", default=None)

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 from rota.sched.apps.app import App
 from rota.sched.member.heartbeat import Trust, now
-from rota.workers.running import context as module
-from rota.workers.running.context import RunContext
+from rota.workers.execution import context as module
+from rota.workers.execution.context import RunContext
 
 from tests.unit.conftest import a_delivered_attempt
 

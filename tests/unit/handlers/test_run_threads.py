@@ -12,8 +12,8 @@ import pytest
 from asgiref.sync import sync_to_async
 from rota.sched.base.imported import imported
 from rota.sched.handlers.context import CURRENT
-from rota.workers.runtime import run_threads
-from rota.workers.runtime.run_threads import PER_RUN, RunThread, Threads
+from rota.workers.concurrency import run_threads
+from rota.workers.concurrency.run_threads import PER_RUN, RunThread, Threads
 
 from tests.waiting import BOUND, until, until_async
 

@@ -17,8 +17,8 @@ import uvloop
 from rota import App, Context, NoSignal, Retry, UsageError
 from rota.testing import Sandbox
 from rota.workers.attempts import judge_attempt
-from rota.workers.runtime import event_loop
-from rota.workers.runtime.run_queue import with_routing
+from rota.workers.concurrency import event_loop
+from rota.workers.concurrency.run_queue import with_routing
 from rota.workers.steps import step_parking, step_state
 
 from tests.waiting import BOUND

@@ -4,7 +4,7 @@ import pytest
 from rota import App, Context, Each, Limit, Retry, UsageError
 from rota.sched.base.errors import Unreachable
 from rota.testing import Sandbox
-from rota.workers.running import spending
+from rota.workers.execution import spending
 
 QUOTA = Limit("model", rate="60/m", cost="tokens")
 """A token takes a second."""

@@ -10,10 +10,10 @@ import pytest
     [
         ("sched.scheduler.queue_depths", "sched.scheduler.depths"),
         ("workers.breaker_reports", "workers.pipeline"),
-        ("workers.running.failure_log", "workers.pipeline"),
+        ("workers.execution.failure_log", "workers.pipeline"),
         ("workers.inbox.messages", "workers.pipeline"),
         ("workers.processes.worker_processes", "workers.family"),
-        ("workers.running.executor", "workers.executor"),
+        ("workers.execution.executor", "workers.executor"),
         ("workers.commits.transaction", "workers.transaction"),
     ],
 )

@@ -21,7 +21,7 @@ def test_a_users_seed_does_not_decide_the_jitter_and_keeps_its_sequence():
 
 
 def test_no_other_module_imports_random():
-    files = [file for folder in ("sched", "workers", "cli") for file in (ROOT / folder).rglob("*.py")]
+    files = [file for folder in ("api", "contrib", "sched", "workers", "cli") for file in (ROOT / folder).rglob("*.py")]
     found = [file.name for file in files if re.search(r"^\s*(import|from) random\b", file.read_text(), re.MULTILINE)]
     assert found == ["chance.py"]
 

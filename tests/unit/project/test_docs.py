@@ -56,7 +56,8 @@ def test_every_alert_leads_to_its_section():
 @pytest.mark.parametrize("page", PAGES, ids=lambda p: p.name)
 def test_paths_that_pages_mention_exist(page):
     named = re.findall(
-        r"`((?:sched|workers|cli|compose|tests|docs|bench|tools|deploy)/[\w./]+)`", page.read_text(encoding="utf-8")
+        r"`((?:api|contrib|sched|workers|cli|compose|tests|docs|bench|tools|deploy)/[\w./]+)`",
+        page.read_text(encoding="utf-8"),
     )
     assert [name for name in named if not (ROOT / name).exists()] == []
 

@@ -50,4 +50,4 @@ def test_a_submit_imports_no_part_of_a_scheduler():
     code = "import sys; from rota.sched.store.postgres.store import PostgresStore as P; P.submit, P.known_handlers; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-P", "-c", code], text=True).split()
     assert "rota.sched.store.postgres.jobs.submit" in loaded
-    assert not {"rota.sched.store.postgres.jobs.claim", "rota.sched.store.postgres.jobs.changes"} & {*loaded}
+    assert not {"rota.sched.store.postgres.runs.claim", "rota.sched.store.postgres.jobs.changes"} & {*loaded}

@@ -34,7 +34,10 @@ TEXTS = {".md", ".py", ".html", ".txt", ".toml", ".yml", ".yaml", ".service", ".
 
 
 def texts() -> list[Path]:
-    folders = [ROOT / name for name in ("docs", "sched", "cli", "workers", "compose", "bench", "deploy", "tools")]
+    folders = [
+        ROOT / name
+        for name in ("docs", "api", "contrib", "sched", "workers", "cli", "compose", "bench", "deploy", "tools")
+    ]
     files = [ROOT / "Makefile", *ROOT.glob("*.md"), *(file for folder in folders for file in folder.rglob("*"))]
     return [file for file in files if file.suffix in TEXTS and file.is_file() and "node_modules" not in file.parts]
 
@@ -66,7 +69,7 @@ def test_no_page_or_message_installs_rota_by_its_name():
 
 
 def test_only_one_module_words_a_command_that_installs():
-    code = [file for folder in ("sched", "cli", "workers") for file in (ROOT / folder).rglob("*.py")]
+    code = [file for folder in ("api", "contrib", "sched", "workers", "cli") for file in (ROOT / folder).rglob("*.py")]
     assert [file.name for file in code if "pip install" in file.read_text(encoding="utf-8")] == ["extras.py"]
 
 

@@ -2,7 +2,7 @@
 
 from psycopg.errors import UndefinedFunction
 from rota import NotMigrated
-from rota.sched.store.postgres.connections.link import translate
+from rota.sched.store.postgres.connections.errors import translate
 
 
 def test_only_a_missing_function_of_rota_asks_for_a_migration():

@@ -106,7 +106,7 @@ PUBLIC_MODULES = [
 
 @cache
 def sources():
-    files = [file for folder in ("sched", "workers", "cli") for file in (ROOT / folder).rglob("*.py")]
+    files = [file for folder in ("api", "contrib", "sched", "workers", "cli") for file in (ROOT / folder).rglob("*.py")]
     return {str(file.relative_to(ROOT)): file.read_text() for file in files}
 
 

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import pytest
 from rota.sched.handlers.context import CURRENT
 from rota.sched.member.stats import Stats
-from rota.workers.running import blocked_loop
-from rota.workers.running.blocked_loop import WorkerHeartbeat, blocker
-from rota.workers.running.context import RunContext
+from rota.workers.execution import blocked_loop
+from rota.workers.execution.blocked_loop import WorkerHeartbeat, blocker
+from rota.workers.execution.context import RunContext
 
 from tests.unit.conftest import AnyStore, a_delivered_attempt
 

@@ -10,10 +10,10 @@ from types import SimpleNamespace
 import pytest
 from rota.sched.handlers.context import CURRENT
 from rota.workers.attempts import attempt as attempts_module
-from rota.workers.running import executor as module
-from rota.workers.running.executor import Executor
-from rota.workers.runtime.left_work import watch_pools
-from rota.workers.runtime.run_threads import Threads
+from rota.workers.concurrency.left_work import watch_pools
+from rota.workers.concurrency.run_threads import Threads
+from rota.workers.execution import executor as module
+from rota.workers.execution.executor import Executor
 from rota.workers.service import Worker
 
 from tests.conftest import BOUND

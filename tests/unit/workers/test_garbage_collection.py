@@ -3,7 +3,7 @@
 import gc
 
 import pytest
-from rota.workers.runtime.garbage import FEW, OBJECTS, Threshold
+from rota.workers.concurrency.garbage import FEW, OBJECTS, Threshold
 
 
 @pytest.mark.parametrize(("own", "raised"), [(900, 900 + OBJECTS * FEW), (0, 0)])

@@ -9,9 +9,9 @@ from types import SimpleNamespace
 import pytest
 from rota.sched.handlers.context import CURRENT
 from rota.workers.attempts.tracebacks import traceback_of
+from rota.workers.concurrency import event_loop, left_work
+from rota.workers.concurrency.left_work import left_by, watch_generators, watch_pools
 from rota.workers.held_ends import report_of
-from rota.workers.runtime import event_loop, left_work
-from rota.workers.runtime.left_work import left_by, watch_generators, watch_pools
 
 from tests.waiting import BOUND, until, until_async
 

@@ -11,7 +11,7 @@ from rota.sched.base.errors import Unreachable
 from rota.sched.handlers.context import CURRENT
 from rota.sched.store.postgres.connections import pooler_headroom
 from rota.sched.store.postgres.connections.pooler_headroom import Headroom
-from rota.workers.runtime.left_work import watch_pools
+from rota.workers.concurrency.left_work import watch_pools
 
 
 def test_a_slow_login_does_not_count_as_a_full_pool(monkeypatch):

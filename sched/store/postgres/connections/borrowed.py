@@ -12,8 +12,10 @@ import psycopg
 import sqlalchemy as sa
 from rota.sched.base.errors import NotMigrated, UsageError
 from rota.sched.store.common.wrong_connection import unwrapped, warn_of_other_store, without_tables, wrong_connection
-from rota.sched.store.postgres.connections.link import PlainRows, driving, is_temporary, translate
+from rota.sched.store.postgres.connections.errors import is_temporary, translate
+from rota.sched.store.postgres.connections.link import driving
 from rota.sched.store.postgres.connections.other_drivers import AsyncpgRows, Psycopg2Rows, as_psycopg, is_of
+from rota.sched.store.postgres.connections.plain_rows import PlainRows
 from rota.sched.store.transaction import Transaction, Work, run_awaited, run_now
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
 from sqlalchemy.orm import Session, scoped_session

@@ -7,7 +7,7 @@ from typing import Any
 import psycopg
 from psycopg.pq import TransactionStatus
 from rota.sched.store.common.forbid_commit import causes
-from rota.sched.store.postgres.connections.link import translate
+from rota.sched.store.postgres.connections.errors import translate
 from sqlalchemy.ext.asyncio import AsyncConnection
 lazy import sqlalchemy as sa
 

@@ -1,1 +1,1 @@
-"""The path of a job: submit, claim, admission, begin and end, and users' changes on the way."""
+"""Statements that store, find, change and erase jobs."""

@@ -15,26 +15,15 @@ from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.model.policy import stored_field
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.pauses import StoredPause, flagged_by
+from rota.sched.store.postgres import pauses
+from rota.sched.store.postgres.access import may, rights_of
 from rota.sched.store.postgres.ends import cancelled_to_history, ticks_to_history
-from rota.sched.store.postgres.fragments import (
-    ADD_QUEUES,
-    CANCEL_NOTE,
-    JOB_TO_RUN,
-    KEEP_ENDED,
-    PENDING,
-    REMEMBER,
-    SAME_JOB,
-    SAME_RUN,
-    WAKE_CHANNEL,
-    late,
-    sleeps_past,
-    text_array,
-    tick,
-    whole_policy,
-)
-from rota.sched.store.postgres.jobs import pauses
-from rota.sched.store.postgres.jobs.access import may, rights_of
-from rota.sched.store.postgres.key_order import job_in_order, job_order
+from rota.sched.store.postgres.fragments.arrays import text_array
+from rota.sched.store.postgres.fragments.clauses import ADD_QUEUES, KEEP_ENDED, REMEMBER
+from rota.sched.store.postgres.fragments.columns import JOB_TO_RUN, tick, whole_policy
+from rota.sched.store.postgres.fragments.conditions import PENDING, SAME_JOB, SAME_RUN
+from rota.sched.store.postgres.fragments.notify import CANCEL_NOTE, WAKE_CHANNEL, late, sleeps_past
+from rota.sched.store.postgres.json_order import job_in_order, job_order
 from rota.sched.store.transaction import Query, Steps
 lazy from rota.sched.model.access import Sender
 lazy from rota.sched.store.common.changes.statements import Target

@@ -5,7 +5,7 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-from rota.sched.store.postgres.fragments import quoted
+from rota.sched.store.postgres.fragments.arrays import quoted
 from rota.sched.store.table_names import POSTGRES, Table
 from rota.sched.store.transaction import Query, Steps, first_value
 

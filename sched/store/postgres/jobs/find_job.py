@@ -1,7 +1,9 @@
 """Statements that find the job which a user names (`sched/store/common/find_job.py`)."""
 
-from rota.sched.store.postgres.jobs.access import PLACES
-from rota.sched.store.transaction import Query, Steps, first_value
+from collections.abc import Sequence
+
+from rota.sched.store.postgres.access import PLACES
+from rota.sched.store.transaction import Query, Steps, first_value, transaction
 lazy from rota.sched.base.ids import IdRange
 
 
@@ -47,3 +49,11 @@ def jobs_with_key(key: str, scope: str = "", tenant: str | None = None) -> Steps
 
 def jobs_between(span: IdRange) -> Steps[list[str]]:
     return [job_id for (job_id,) in (yield Query(FIND, span._asdict()))]
+
+
+@transaction(single=True, again=True, reads=True)
+def used_keys(keys: Sequence[str]) -> Steps[list[str]]:
+    used = yield Query(
+        "select key from rota.key where scope = '' and key = any(%s) and job_id is not null", [list(keys)]
+    )
+    return [key for key in keys if (key,) in used]

@@ -10,18 +10,10 @@ from typing import Any
 from rota.sched.model.needs import ADDED, MOST_MEMBERS, UNKNOWN, Branch, Edge, Failure, OpenEdge
 from rota.sched.model.states import is_admitted
 from rota.sched.store.postgres.ends import ticks_to_history
-from rota.sched.store.postgres.fragments import (
-    JOBS,
-    NEEDS_NOTE,
-    SAME_JOB,
-    TURNS,
-    array,
-    naming_at_commit,
-    quoted,
-    state_that,
-    text_array,
-)
-from rota.sched.store.postgres.key_order import text_in_order
+from rota.sched.store.postgres.fragments.arrays import array, quoted, text_array
+from rota.sched.store.postgres.fragments.conditions import SAME_JOB, state_that
+from rota.sched.store.postgres.fragments.notify import JOBS, NEEDS_NOTE, TURNS, naming_at_commit
+from rota.sched.store.postgres.json_order import text_in_order
 from rota.sched.store.transaction import Query, Steps
 lazy from rota.sched.store.common.needs.waiters import Place
 

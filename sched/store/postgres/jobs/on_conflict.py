@@ -10,15 +10,10 @@ from rota.sched.base.ids import RunKey
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import KEY_SECONDS, NewJob, replacing
 from rota.sched.store.postgres.ends import cancelled_to_history
-from rota.sched.store.postgres.fragments import (
-    CANCELLED_FOR,
-    PENDING,
-    SAME_RUN,
-    SLOT_NOTE,
-    WAKE_CHANNEL,
-    array,
-    tick,
-)
+from rota.sched.store.postgres.fragments.arrays import array
+from rota.sched.store.postgres.fragments.columns import CANCELLED_FOR, tick
+from rota.sched.store.postgres.fragments.conditions import PENDING, SAME_RUN
+from rota.sched.store.postgres.fragments.notify import SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.postgres.jobs.submit import reserve_keys
 from rota.sched.store.transaction import Query, Steps, first_value
 

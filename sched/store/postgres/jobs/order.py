@@ -6,20 +6,11 @@ A job that waits for its turn has no due time. The trigger `leave_line` removes 
 from collections.abc import Collection, Mapping, Sequence
 
 from rota.sched.model.order import COUNTED, RETRY_SECONDS, SEARCHED, First, Head, Place
-from rota.sched.store.postgres.fragments import (
-    JOBS,
-    RUNS,
-    SAME_JOB,
-    SAME_RUN,
-    TURNS,
-    array,
-    naming,
-    naming_at_commit,
-    quoted,
-    text_array,
-    tick,
-)
-from rota.sched.store.postgres.jobs import pauses
+from rota.sched.store.postgres import pauses
+from rota.sched.store.postgres.fragments.arrays import array, quoted, text_array
+from rota.sched.store.postgres.fragments.columns import tick
+from rota.sched.store.postgres.fragments.conditions import SAME_JOB, SAME_RUN
+from rota.sched.store.postgres.fragments.notify import JOBS, RUNS, TURNS, naming, naming_at_commit
 from rota.sched.store.transaction import Query, Steps, first_value
 
 NOTES = 1000

@@ -18,24 +18,12 @@ from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, NewJob, crossed, repetition
 from rota.sched.store.common.submit import refusals
-from rota.sched.store.postgres.fragments import (
-    ADD_QUEUES,
-    JOBS,
-    WAKE_CHANNEL,
-    array,
-    columns,
-    late,
-    naming,
-    naming_at_commit,
-    quoted,
-    quoted_or_null,
-    sleeps_past,
-    sparse,
-    text_array,
-    tick,
-)
-from rota.sched.store.postgres.jobs.access import may
-from rota.sched.store.postgres.key_order import job_order
+from rota.sched.store.postgres.access import may
+from rota.sched.store.postgres.fragments.arrays import array, quoted, quoted_or_null, sparse, text_array
+from rota.sched.store.postgres.fragments.clauses import ADD_QUEUES
+from rota.sched.store.postgres.fragments.columns import columns, tick
+from rota.sched.store.postgres.fragments.notify import JOBS, WAKE_CHANNEL, late, naming, naming_at_commit, sleeps_past
+from rota.sched.store.postgres.json_order import job_order
 from rota.sched.store.transaction import Query, Rows, Steps, Transaction, apart, transaction
 from rota.sched.timing.schedule import Once, Schedule
 lazy from rota.sched.base.errors import Refused
@@ -43,7 +31,7 @@ lazy from rota.sched.model.planning import first_due
 lazy from rota.sched.store.common.calendars import with_calendars
 lazy from rota.sched.store.common.on_conflict import take_over
 lazy from rota.sched.store.common.upsert import upsert
-lazy from rota.sched.store.postgres.jobs.base import Base
+lazy from rota.sched.store.postgres.base import Base
 lazy from rota.sched.store.postgres.jobs.changes import wake_at_commit
 
 _STORED = {**SUBMITTED, "json_order": "text"}

@@ -5,7 +5,7 @@ That sequence numbers the messages (`dispatch`) and attempts (`fence`) of runs, 
 
 from rota.sched.base.durations import count_text, rough_text, size_text
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check
-from rota.sched.store.postgres.fragments import tick
+from rota.sched.store.postgres.fragments.columns import tick
 from rota.sched.store.postgres.reading.lists import past_days
 from rota.sched.store.postgres.reading.server_checks import connection_check, unwritable
 from rota.sched.store.postgres.search_path import search_path_checks
@@ -14,7 +14,7 @@ from rota.sched.store.postgres.versions import SCHEMA, Schema, mismatch
 from rota.sched.store.status import late_days
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import Check, Row
-lazy from rota.sched.store.postgres.jobs.base import Base
+lazy from rota.sched.store.postgres.base import Base
 
 HOT = ("job", "run", "dead", "key", "member", "duty", "event", "broker_message", "broker_consumer")
 """Tables whose rows change constantly."""

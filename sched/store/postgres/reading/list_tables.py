@@ -5,17 +5,11 @@ from typing import Any, NamedTuple
 
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.waits import WAITING
+from rota.sched.store.postgres import pauses
 from rota.sched.store.postgres.filters import ASKS, ERROR_TEXTS, ERRORS, conditions, parameters
-from rota.sched.store.postgres.fragments import (
-    CANCELLED_FOR,
-    JOB_TO_RUN,
-    LAST_ACTIVE,
-    brief,
-    tick,
-    whole_policy,
-)
-from rota.sched.store.postgres.jobs import pauses
-from rota.sched.store.postgres.key_order import row_in_order
+from rota.sched.store.postgres.fragments.columns import CANCELLED_FOR, JOB_TO_RUN, brief, tick, whole_policy
+from rota.sched.store.postgres.fragments.conditions import LAST_ACTIVE
+from rota.sched.store.postgres.json_order import row_in_order
 from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB
 from rota.sched.store.transaction import Query, Steps
 from rota.sched.store.views import COLUMNS, Filter, Row, RowKind

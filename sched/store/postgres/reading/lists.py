@@ -19,17 +19,12 @@ from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.limits.find_turns import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines
 from rota.sched.store.lane_store import share
+from rota.sched.store.postgres import pauses
 from rota.sched.store.postgres.create_history_days import ATTACHED, DAY, TABLES
 from rota.sched.store.postgres.filters import conditions
-from rota.sched.store.postgres.fragments import (
-    ALIVE,
-    HELD,
-    array,
-    quoted,
-    tick,
-)
-from rota.sched.store.postgres.jobs import pauses
-from rota.sched.store.postgres.jobs.earlier import REACHED
+from rota.sched.store.postgres.fragments.arrays import array, quoted
+from rota.sched.store.postgres.fragments.columns import tick
+from rota.sched.store.postgres.fragments.conditions import ALIVE, HELD
 from rota.sched.store.postgres.jobs.order import heads
 from rota.sched.store.postgres.reading.list_tables import (
     HAS_NO_JOB,
@@ -45,11 +40,12 @@ from rota.sched.store.postgres.reading.list_tables import (
 )
 from rota.sched.store.postgres.reading.search import step
 from rota.sched.store.postgres.reading.timeline import AFTER, timeline
+from rota.sched.store.postgres.runs.earlier import REACHED
 from rota.sched.store.postgres.upkeep.overdue import STATUS
 from rota.sched.store.status import StatusView, member_state, summary
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import Filter, Page, Row, RowKind
-lazy from rota.sched.store.postgres.jobs.base import Base
+lazy from rota.sched.store.postgres.base import Base
 
 COUNTED = 10_000
 """Exact counts of `job` and `dead` stop here. Above this, the status shows the planner's estimate."""

@@ -13,7 +13,7 @@ from typing import Any
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.store.common.search import cursor, read_cursor, result
-from rota.sched.store.postgres.fragments import tick
+from rota.sched.store.postgres.fragments.columns import tick
 from rota.sched.store.postgres.reading.list_tables import LISTS, columns_of, read, tests_of, values_of
 from rota.sched.store.postgres.reading.walks import Route, Walk, route
 from rota.sched.store.transaction import Query, Steps, first_value

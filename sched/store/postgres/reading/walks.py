@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Any, Literal, NamedTuple
 
 from rota.sched.base.ids import PARTITIONS
-from rota.sched.store.postgres.fragments import array, quoted
+from rota.sched.store.postgres.fragments.arrays import array, quoted
 from rota.sched.store.postgres.reading.list_tables import (
     JOB_STATES,
     LINE,

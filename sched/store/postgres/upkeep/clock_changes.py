@@ -14,8 +14,8 @@ from uuid import UUID
 from rota.sched.base.durations import count_text, rough_text
 from rota.sched.model.planning import not_computed
 from rota.sched.store.common.calendars import parsed_calendar
-from rota.sched.store.postgres.fragments import ASLEEP, SAME_RUN
-from rota.sched.store.postgres.jobs import pauses
+from rota.sched.store.postgres import pauses
+from rota.sched.store.postgres.fragments.conditions import ASLEEP, SAME_RUN
 from rota.sched.store.postgres.jobs.changes import WAKE
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.timing.recompute import MOST_RAN, corrected

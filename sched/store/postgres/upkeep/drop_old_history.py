@@ -14,9 +14,9 @@ from rota.sched.base.errors import RotaError
 from rota.sched.model.job import KEY_RECHECK_SECONDS, KEY_SECONDS
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
 from rota.sched.store.postgres.create_history_days import AHEAD, ATTACHED, DAY, TABLES, make_days, older_than
-from rota.sched.store.postgres.fragments import tick
-from rota.sched.store.postgres.jobs.pauses import FORGET_ENDED
-from rota.sched.store.postgres.jobs.receipts import OF_RUN
+from rota.sched.store.postgres.fragments.columns import tick
+from rota.sched.store.postgres.pauses import FORGET_ENDED
+from rota.sched.store.postgres.runs.receipts import OF_RUN
 from rota.sched.store.transaction import Query, Steps, transaction
 lazy from rota.sched.store.protocol import AsyncLink, Store
 

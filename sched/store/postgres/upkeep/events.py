@@ -9,7 +9,8 @@ without a trigger.
 from collections.abc import Mapping, Sequence
 
 from rota.sched.store import values
-from rota.sched.store.postgres.fragments import array, tick
+from rota.sched.store.postgres.fragments.arrays import array
+from rota.sched.store.postgres.fragments.columns import tick
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import ALWAYS_ON, Event, EventView
 

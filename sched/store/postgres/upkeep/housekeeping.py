@@ -9,13 +9,15 @@ from rota.sched.store.common.late_lists import forget_late
 from rota.sched.store.common.limits.pauses import forget_pause_of_all
 from rota.sched.store.common.overdue import find_overdue
 from rota.sched.store.common.sweep_calendars import sweep_all
-from rota.sched.store.postgres.jobs import mailboxes, rates, steps, streams
+from rota.sched.store.postgres.hosted import mailboxes, run_starts
+from rota.sched.store.postgres.limits import rates
+from rota.sched.store.postgres.steps import steps, streams
 from rota.sched.store.postgres.upkeep.clock_changes import OLD_RULES, apply_zone_rules, follow_clock
 from rota.sched.store.postgres.upkeep.drop_old_history import drop_history
 from rota.sched.store.postgres.upkeep.events import drop_excess
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.timing.zones import zone_source
-lazy from rota.sched.store.postgres.jobs.base import Base
+lazy from rota.sched.store.postgres.base import Base
 lazy from rota.sched.store.protocol import AsyncLink, DropQueues
 
 # Deletes queues that have no jobs, runs or workers.
@@ -135,7 +137,13 @@ async def keep_house(store: Base, link: AsyncLink, keep: float | None, drop: Dro
         used = keep or last_keep or HISTORY_SECONDS
         lines += await drop_history(store, link, used, unset=keep is None)
         lines += await link.run(drop_excess())
-        for forget in (mailboxes.forget(), steps.forget(used), streams.forget(used), forget_late(store, used)):
+        for forget in (
+            mailboxes.forget(),
+            run_starts.forget(),
+            steps.forget(used),
+            streams.forget(used),
+            forget_late(store, used),
+        ):
             while await link.run(forget):
                 pass
     return lines

@@ -10,10 +10,11 @@ from psycopg.types.json import Jsonb
 from rota.sched.base.durations import duration_text
 from rota.sched.store.common.limits.declarations import settle_limits, unsettled
 from rota.sched.store.postgres import versions
-from rota.sched.store.postgres.fragments import WAKE_CHANNEL, tick
+from rota.sched.store.postgres.fragments.columns import tick
+from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import NewMember, OtherBroker
-lazy from rota.sched.store.postgres.jobs.base import Base
+lazy from rota.sched.store.postgres.base import Base
 
 _DAY = "to_char(clock_timestamp() at time zone 'utc', 'YYYY-MM-DD')"
 _WITH_DAY = f"jsonb_build_object('day', {_DAY}) || %s"

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from rota.sched.model.expect import Expected
 from rota.sched.store.common.overdue import LISTED, Expecting
-from rota.sched.store.postgres.fragments import tick
+from rota.sched.store.postgres.fragments.columns import tick
 from rota.sched.store.transaction import Query, Steps
 
 LOCK = f"""

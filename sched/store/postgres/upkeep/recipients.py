@@ -3,7 +3,7 @@
 import json
 from collections.abc import Sequence
 
-from rota.sched.store.postgres.fragments import array
+from rota.sched.store.postgres.fragments.arrays import array
 from rota.sched.store.postgres.upkeep.events import PUBLISHES
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Recipient

@@ -19,25 +19,16 @@ from rota.sched.model.states import DRAINING, lose
 from rota.sched.store.common.limits.declarations import unsettled
 from rota.sched.store.common.order import sweep_lines
 from rota.sched.store.postgres.ends import to_dead, to_history
-from rota.sched.store.postgres.fragments import (
-    ALIVE,
-    DEATH,
-    EXPIRED,
-    IDLE,
-    PENDING,
-    SAME_RUN,
-    WAKE_CHANNEL,
-    deaths,
-    tick,
-    with_error,
-)
-from rota.sched.store.postgres.jobs.earlier import REACHED
-from rota.sched.store.postgres.jobs.limits import REQUEST_RENEWAL
+from rota.sched.store.postgres.fragments.columns import DEATH, EXPIRED, deaths, tick, with_error
+from rota.sched.store.postgres.fragments.conditions import ALIVE, IDLE, PENDING, SAME_RUN
+from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL
 from rota.sched.store.postgres.jobs.on_conflict import drop_stopped
+from rota.sched.store.postgres.limits.limits import REQUEST_RENEWAL
+from rota.sched.store.postgres.runs.earlier import REACHED
 from rota.sched.store.transaction import Query, Rows, Steps, transaction
 from rota.sched.store.values import Swept
 lazy from rota.sched.base.ids import RunKey
-lazy from rota.sched.store.postgres.jobs.base import Base
+lazy from rota.sched.store.postgres.base import Base
 
 PORTION = 5000
 """The most runs that one sweep moves."""
@@ -99,7 +90,7 @@ Returns no row if another scheduler is running this statement.
   housekeeping notices the change.
 - A scan of the runs is due after a member has ended, and every `after / 4` seconds.
 - Each scan moves `low` up to the oldest `claimed_at` of a live run, so later scans skip the ended runs before it (ALIVE
-  in fragments.py).
+  in fragments/conditions.py).
 """
 
 _LAST_ERROR = "r.errors -> -1 ->> 'at'"

@@ -1,0 +1,1 @@
+"""Statements for the workers of other frameworks, such as Celery."""

@@ -1,0 +1,1 @@
+"""Statements that store limits, and start the runs that limits hold."""

@@ -1,0 +1,1 @@
+"""Statements that claim, begin, end and redrive runs."""

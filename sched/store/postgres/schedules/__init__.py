@@ -1,0 +1,1 @@
+"""Statements that fire and backfill schedules, and store their calendars and declarations."""

@@ -1,0 +1,1 @@
+"""Statements for what a run stores before it ends: steps, signals and streams."""
