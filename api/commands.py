@@ -29,7 +29,7 @@ from typing import IO
 lazy import pwd
 
 from rota.sched.handlers.exceptions import NoRetry
-from rota.sched.member.lifecycle import LAST_ACTS
+from rota.sched.node.lifecycle import LAST_ACTS
 lazy from rota.sched.handlers.context import Context
 
 KEPT = 8_000

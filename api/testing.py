@@ -46,13 +46,13 @@ from rota.sched.client.client import Client
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Suspend
 from rota.sched.handlers.hooks import enter
-from rota.sched.member.lifecycle import Interrupted, interrupt
-from rota.sched.member.settings import Settings
+from rota.sched.node.lifecycle import Interrupted, interrupt
+from rota.sched.node.settings import Settings
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store.common.apply import apply_calendars
-from rota.sched.store.shared_links import SharedLink
+from rota.sched.store.shared_connections import SharedConnection
 from rota.sched.store.sql.sandbox_store import SandboxStore
-from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.transaction import Queries, Transaction, transaction
 from rota.workers.attempts.attempt import Attempt
 from rota.workers.attempts.judge_attempt import TooEarly, judge
 from rota.workers.commits.connection_pools import Pools
@@ -63,7 +63,7 @@ from rota.workers.execution.call_handler import StartVariables
 from rota.workers.execution.context import RunContext
 from rota.workers.execution.shared_calls import SharedCall, kind_of
 from rota.workers.served_queues import queue_weights
-from rota.workers.simulated import Backlog, SimulatedWorker, Trusted
+from rota.workers.simulated import Backlog, EndlessLease, SimulatedWorker
 lazy import sqlalchemy as sa
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.attempts import Begun, Dispatch, End
@@ -147,7 +147,7 @@ async def _side_by_side(attempts: Sequence[Attempt], calls: Sequence[Callable[[]
     return [await task for task in tasks]
 
 
-class _Reporting(SharedLink):
+class _Reporting(SharedConnection):
     """A client's connection to the store that calls `committed` after each transaction that writes."""
 
     def __init__(self, store: SandboxStore, committed: Callable[[], None]) -> None:
@@ -162,7 +162,7 @@ class _Reporting(SharedLink):
 
 
 @transaction()
-def _next_room(store: SandboxStore) -> Steps[datetime | None]:
+def _next_room(store: SandboxStore) -> Queries[datetime | None]:
     """Returns when a limit next lets a waiting run start, because its rate allows a start or its pause ends.
 
     None if never.
@@ -216,7 +216,7 @@ class Sandbox:
         It has None while the sandbox opens or closes, when no job may run.
         """
         if eager:
-            self.client._link = _Reporting(self._store, self._committed)  # noqa: SLF001 - the sandbox's own client
+            self.client._connection = _Reporting(self._store, self._committed)  # noqa: SLF001 - the sandbox's own client
             self._store.committed = self._committed
         clients = default.Clients.of(self.client)
         self.async_client = clients.awaited
@@ -330,7 +330,7 @@ class Sandbox:
         """Does the periodic maintenance of schedulers and workers."""
         self._sweep()
         self._worker.announce()
-        self._duties.keep_house(keep=1e11)  # keep all history, which a test may read at any time
+        self._duties.run_housekeeping(keep=1e11)  # keep all history, which a test may read at any time
         self._kept_at = self.now
 
     def _sweep(self) -> None:
@@ -462,7 +462,7 @@ class Sandbox:
         for variable, value in self._set_by_hooks.items():
             variables.run(variable.set, value)
         attempt.variables = variables = StartVariables(variables, lambda _, coroutine: self._await(coroutine)).copy()
-        return partial(variables.run, RunContext(attempt, self._pools, Trusted()).invoke)  # type: ignore[arg-type]
+        return partial(variables.run, RunContext(attempt, self._pools, EndlessLease()).invoke)  # type: ignore[arg-type]
 
     def _await(self, coroutine: Coroutine[Any, Any, Any], variables: Variables | None = None) -> Any:
         """Runs a coroutine in a thread of its own, because the test itself may run in an event loop."""

@@ -12,8 +12,8 @@ lazy from rota.sched.apps.app import App
 lazy from rota.sched.base import extras
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.client.browser_stream import respond
-lazy from rota.sched.member.settings import Settings
 lazy from rota.sched.model.job import JobRef
+lazy from rota.sched.node.settings import Settings
 lazy from starlette.requests import Request
 lazy from starlette.responses import Response
 lazy from starlette.types import Receive, Scope, Send

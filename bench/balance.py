@@ -1,6 +1,6 @@
 """Measure how evenly two workers share a backlog of long runs.
 
-The members are new, so the scheduler does not know that the runs are long, and publishes them in bundles. `of_ideal` compares the
+The nodes are new, so the scheduler does not know that the runs are long, and publishes them in bundles. `of_ideal` compares the
 time from the first claim to the last end with the time that all slots need if none is ever idle.
 
     make bench BENCH=balance
@@ -25,10 +25,10 @@ def main() -> None:
         concurrency=Size(16, 16, 16, "concurrency of a worker"),
     )
     report, worker = Report("balance", options), ("worker", "--concurrency", str(options.concurrency))
-    with open_bench() as bench, bench.member(*worker), bench.member(*worker):
+    with open_bench() as bench, bench.node(*worker), bench.node(*worker):
         bench.wait("both workers", lambda: bench.value(WORKERS) == 2)
         bench.submit(options.jobs, lambda: times.call(seconds=options.seconds))
-        with bench.member("scheduler"):
+        with bench.node("scheduler"):
             bench.wait_idle()
         took, ideal = bench.value(SPAN), math.ceil(options.jobs / (2 * options.concurrency)) * options.seconds
         report.add("long runs", runs=bench.value(SHARES), seconds=round(took, 2), of_ideal=round(took / ideal, 3))

@@ -61,7 +61,7 @@ def fired(options: argparse.Namespace, kind: str) -> float:
         submit(bench, client, (KINDS[kind](daily, due - timedelta(days=3653 + n % 20_000)) for n in range(count)))
         stored = bench.value("select count(*) from rota.job where scheduled_for = %s", due)
         check("schedules stored before their tick", stored, expected=count)
-        with bench.member("scheduler"):
+        with bench.node("scheduler"):
             time.sleep(max(0, (due - datetime.now(UTC)).total_seconds()))
             bench.wait("the last claim", lambda: bench.value("select count(*) from rota.run") == count, 0.25)
         return float(bench.value(FIRED))
@@ -76,7 +76,7 @@ def holiday(options: argparse.Namespace, report: Report) -> None:
         expressions = (f"{n // 2 % 60} {n // 120 % 24} {days[n % 2].day} * *" for n in range(options.moved))
         submit(bench, client, (cron(each, calendar="works", roll="next") for each in expressions))
         bench.db.execute("create temporary table before as select id, scheduled_for from rota.job")
-        with bench.member("scheduler"), bench.member("worker"):
+        with bench.node("scheduler"), bench.node("worker"):
             bench.wait("all members", lambda: bench.value(LIVE) == 1 + 1)
             with live_work(bench.store, 20):
                 time.sleep(2)

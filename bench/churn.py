@@ -1,7 +1,7 @@
 """Measure the cost of statements while millions of jobs run under one old snapshot.
 
 A forgotten session or a long dump holds a snapshot, and vacuum then cannot remove the rows that have left a table. The benchmark
-simulates this with a second connection. It keeps a few thousand due jobs ahead of the members, and runs `rota status` every two
+simulates this with a second connection. It keeps a few thousand due jobs ahead of the nodes, and runs `rota status` every two
 seconds.
 
 The cost is the number of buffers: per job for claim, ready, begin and finish, and per call for statements that run by the clock,
@@ -38,14 +38,14 @@ STATUS_SECONDS = 2.0
 
 
 class Churn:
-    """Feeds the members with jobs, and follows their progress by the server's counters."""
+    """Feeds the nodes with jobs, and follows their progress by the server's counters."""
 
     def __init__(self, bench: Bench) -> None:
         self.bench = bench
         self.statements = Statements(bench.db)
         self.fed = 0
         self._store = open_store(bench.store)
-        self._link = self._store.link("bench")
+        self._connection = self._store.connection("bench")
         self._looked = 0.0
         self._ended = 0
 
@@ -55,7 +55,7 @@ class Churn:
         while True:
             if time.monotonic() - self._looked > STATUS_SECONDS:
                 self._looked = time.monotonic()
-                self._link.run(self._store.status())
+                self._connection.run(self._store.status())
             found = self.statements.read()
             ended = finished(found)
             if ended >= jobs or time.monotonic() > until:
@@ -80,7 +80,7 @@ class Churn:
 
     def close(self) -> None:
         """Close the connection for `rota status`."""
-        self._link.close()
+        self._connection.close()
 
 
 def finished(found: Mapping[str, Counted]) -> int:
@@ -147,7 +147,7 @@ def measure(bench: Bench, options: argparse.Namespace, report: Report) -> None:
     until = time.monotonic() + options.minutes * 60
     samples: list[dict[str, Any]] = []
     each: list[dict[str, Counted]] = []
-    with bench.member("scheduler"), bench.member("worker", *queues), closing(Churn(bench)) as churn:
+    with bench.node("scheduler"), bench.node("worker", *queues), closing(Churn(bench)) as churn:
         churn.feed_until(FED, until)
         with old_snapshot(bench.store):
             counted = churn.settle(options.settle)

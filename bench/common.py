@@ -1,4 +1,4 @@
-"""Shared code of the benchmarks: new databases and vhosts, members, sizes, and reports.
+"""Shared code of the benchmarks: new databases and vhosts, nodes, sizes, and reports.
 
 A benchmark uses the servers that `make bench` starts, with fsync on, and cleans up at the end. It prints a table for each kind of
 figure, and then one JSON object per line. The first object describes the machine, the versions and the parameters.
@@ -144,11 +144,11 @@ def rounds(options: argparse.Namespace, report: Report) -> Iterator[int]:
         report.rows[0]["rounds"] = n + 1
 
 
-# Servers and members.
+# Servers and nodes.
 
 
 class Bench:
-    """A benchmark's database and vhost, and its members."""
+    """A benchmark's database and vhost, and its nodes."""
 
     def __init__(self, store: str, broker: str, management: Management) -> None:
         self.store = store
@@ -164,20 +164,20 @@ class Bench:
         }
         output([ROTA, "migrate"], env=self.env)
         self.db = psycopg.connect(store, autocommit=True)
-        self._members: list[subprocess.Popen[bytes]] = []
+        self._nodes: list[subprocess.Popen[bytes]] = []
 
     @contextmanager
-    def member(self, *command: str, program: str = ROTA, quiet: bool = False) -> Iterator[int]:
-        """Run a member while the context is active. Yields its pid. If the member exits early, the next `wait` fails.
+    def node(self, *command: str, program: str = ROTA, quiet: bool = False) -> Iterator[int]:
+        """Run a node while the context is active. Yields its pid. If the node exits early, the next `wait` fails.
 
-        `program` is the `rota` to run, and `quiet` discards the member's log.
+        `program` is the `rota` to run, and `quiet` discards the node's log.
         """
         process = subprocess.Popen([program, *command], env=self.env, stderr=subprocess.DEVNULL if quiet else None)
-        self._members.append(process)
+        self._nodes.append(process)
         try:
             yield process.pid
         finally:
-            self._members.remove(process)
+            self._nodes.remove(process)
             end(process)
 
     def lift_cap(self, runs: int, queue: str = QUEUE) -> None:
@@ -203,9 +203,9 @@ class Bench:
         """Check a condition every `pause` seconds until it is met. `what` describes it in errors."""
         limit = time.monotonic() + PATIENCE
         while not reached():
-            for member in self._members:
-                if member.poll() is not None:
-                    raise SystemExit(f"bench: {member.args!r} exited with {member.returncode} while waiting for {what}")
+            for node in self._nodes:
+                if node.poll() is not None:
+                    raise SystemExit(f"bench: {node.args!r} exited with {node.returncode} while waiting for {what}")
             if time.monotonic() > limit:
                 raise SystemExit(f"bench: gave up after {PATIENCE:.0f} s of waiting for {what}; {self.row_counts()}")
             time.sleep(pause)

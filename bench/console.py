@@ -30,9 +30,9 @@ from rota import Client, Submission, cron, every
 from rota.cli.web.access import Access
 from rota.cli.web.connections import CONNECTIONS
 from rota.cli.web.server import console
-from rota.sched.member.settings import Settings
-from rota.sched.member.trends import Trends
 from rota.sched.model.dead import cause_of
+from rota.sched.node.settings import Settings
+from rota.sched.node.trends import Trends
 from rota.sched.store.transaction import ping
 from statements import Counted, Statements
 from stock import end as store_ended

@@ -1,4 +1,4 @@
-"""Measure the cost of a job: CPU time by component, WAL by statement, and the memory of members.
+"""Measure the cost of a job: CPU time by component, WAL by statement, and the memory of nodes.
 
 Each round submits jobs to a paused queue and then resumes the queue, with one idle scheduler and one idle worker. A separate
 Postgres counts the WAL of each statement. After a checkpoint, Postgres writes whole pages to the WAL. To keep their number
@@ -62,10 +62,10 @@ class Round:
 
 
 def measure(bench: Bench, options: argparse.Namespace, report: Report, pids: dict[str, int]) -> None:
-    """Run all rounds with the same two members."""
+    """Run all rounds with the same two nodes."""
     statements = Statements(bench.db)
     bench.lift_cap(20_000)
-    with bench.member("scheduler") as scheduler, bench.member("worker") as worker:
+    with bench.node("scheduler") as scheduler, bench.node("worker") as worker:
         bench.wait("both members", lambda: bench.value("select count(*) from rota.member where state = 'live'") == 2)
         time.sleep(3)
         memory = {"scheduler, idle": memory_mb(scheduler), "worker, idle": memory_mb(worker)}
@@ -74,8 +74,8 @@ def measure(bench: Bench, options: argparse.Namespace, report: Report, pids: dic
         rounds = [each.measure(options.jobs) for _ in range(options.rounds)]
         memory |= {"scheduler, after load": memory_mb(scheduler), "worker, after load": memory_mb(worker)}
     add_medians(report, rounds, options.jobs)
-    for member, used in memory.items():
-        report.add("memory", member=member, **used)
+    for node, used in memory.items():
+        report.add("memory", node=node, **used)
 
 
 def add_medians(report: Report, rounds: list[dict[str, Any]], jobs: int) -> None:

@@ -220,9 +220,9 @@ def logging_lines(bench: Bench, jobs: int, *, handler: str, size: str) -> Figure
 def fleet(bench: Bench, handler: str, worker: str = ROTA, *, quiet: bool = False) -> Iterator[list[int]]:
     """Run a scheduler and the workers, and yield their pids. Only the shapes with a limit have limits in their store."""
     bench.env["ROTA_APP"] = f"everyday_app:{'limited' if handler in everyday_app.limited.handlers else 'app'}"
-    with ExitStack() as members:
-        pids = [members.enter_context(bench.member("scheduler"))]
-        pids += [members.enter_context(bench.member("worker", program=worker, quiet=quiet)) for _ in range(WORKERS)]
+    with ExitStack() as nodes:
+        pids = [nodes.enter_context(bench.node("scheduler"))]
+        pids += [nodes.enter_context(bench.node("worker", program=worker, quiet=quiet)) for _ in range(WORKERS)]
         bench.wait("all members", lambda: bench.value(LIVE) == 1 + WORKERS)
         yield pids
 

@@ -39,8 +39,8 @@ class Store:
     def __init__(self, bench: Bench, size: int, stack: ExitStack) -> None:
         self.bench, self.size, self.chance = bench, size, random.Random(size)
         self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        stack.enter_context(bench.member("scheduler"))
-        with bench.member("worker"):
+        stack.enter_context(bench.node("scheduler"))
+        with bench.node("worker"):
             bench.wait("the handlers", lambda: bench.value("select count(*) from rota.handler"))
         self.rota("access", "allow", str(urlsplit(bench.broker).username), "submit,change")
         self.client = stack.enter_context(Client.open(bench.store, timeout="5m"))

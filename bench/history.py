@@ -67,19 +67,19 @@ def retention(bench: Bench, options: argparse.Namespace, report: Report) -> None
     bench.db.execute("vacuum analyze rota.history")
     size = float(bench.value(SIZE_MB, table))
     bench.db.execute(KEPT, ["0 s"])
-    with ExitStack() as members:
+    with ExitStack() as nodes:
         for kind in ("scheduler", "worker"):
-            members.enter_context(bench.member(kind))
+            nodes.enter_context(bench.node(kind))
         with live_work(bench.store, options.live):
             bench.wait("the end of the first run", lambda: bench.value(FIRST_END))
-            time.sleep(5)  # let the jobs finish that were submitted before the members had joined
+            time.sleep(5)  # let the jobs finish that were submitted before the nodes had joined
             before = bench.value(NOW)
             time.sleep(options.before)
             if bench.value(GONE, table):
                 raise SystemExit(f"bench: {table} was dropped too early: use less than --before {options.before}")
             bench.db.execute(KEPT, ["-1 min"])
             begun = bench.value(NOW)
-            members.enter_context(bench.member("scheduler"))
+            nodes.enter_context(bench.node("scheduler"))
             bench.wait(f"the removal of {table}", lambda: bench.value(GONE, table), 0.01)
             gone = bench.value(NOW)
             time.sleep(options.before)

@@ -21,12 +21,12 @@ SETTLE_SECONDS = 20.0
 
 
 def measure(bench: Bench, options: argparse.Namespace, report: Report, pids: dict[str, int]) -> None:
-    """Store the jobs, start the members, and measure them while nothing is due."""
+    """Store the jobs, start the nodes, and measure them while nothing is due."""
     statements = Statements(bench.db)
     report.log(f"storing {options.stored:,} jobs")
     store(bench.db, options.stored, due=False, progress=report.log)
-    with ExitStack() as members:
-        ours = {f"{kind} {n}": members.enter_context(bench.member(kind)) for n, kind in enumerate(KINDS, 1)}
+    with ExitStack() as nodes:
+        ours = {f"{kind} {n}": nodes.enter_context(bench.node(kind)) for n, kind in enumerate(KINDS, 1)}
         bench.wait(
             "all members", lambda: bench.value("select count(*) from rota.member where state = 'live'") == len(KINDS)
         )

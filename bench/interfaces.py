@@ -97,7 +97,7 @@ def median_ms(request: Callable[[JobRef], object], client: Client, calls: int) -
 
 def measure(stored: int, calls: int, report: Report) -> None:
     """Time all requests in a new store."""
-    with open_bench() as bench, bench.member("scheduler"), bench.member("worker"), asyncio.Runner() as runner:
+    with open_bench() as bench, bench.node("scheduler"), bench.node("worker"), asyncio.Runner() as runner:
         bench.db.execute("create table bare (id uuid primary key, args jsonb)")
         output([ROTA, "access", "allow", urlsplit(bench.broker).username, "submit,change"], env=bench.env)
         bench.submit(stored)

@@ -74,7 +74,7 @@ def rota(
             pooler.start()
             bench.env["ROTA_STORE"] = pooler.url
         bench.env["ROTA_STORE_DIRECT"] = bench.store if direct else ""
-        pids = [stack.enter_context(bench.member(kind)) for kind in ("scheduler", "worker")]
+        pids = [stack.enter_context(bench.node(kind)) for kind in ("scheduler", "worker")]
         client = stack.enter_context(Client(open_store(bench.env["ROTA_STORE"], bench.env["ROTA_STORE_DIRECT"])))
         client.wait(client.submit(started.call()))
         sent, waited = {}, []

@@ -167,9 +167,9 @@ def offset_of(bench: Bench) -> float:
 
 
 @contextmanager
-def members(bench: Bench, *, wanted: int = 2) -> Iterator[None]:
+def nodes(bench: Bench, *, wanted: int = 2) -> Iterator[None]:
     """Run a scheduler and a worker, and warm them up with some jobs."""
-    with bench.member("scheduler"), bench.member("worker"):
+    with bench.node("scheduler"), bench.node("worker"):
         bench.wait("members", lambda: bench.value("select count(*) from rota.member where state = 'live'") == wanted)
         bench.submit(100)
         bench.wait_idle()
@@ -178,7 +178,7 @@ def members(bench: Bench, *, wanted: int = 2) -> Iterator[None]:
 
 def stored(bench: Bench, options: argparse.Namespace, times: list[float]) -> list[float]:
     """Measure jobs that were submitted in advance."""
-    with members(bench), Client.open(bench.store) as client:
+    with nodes(bench), Client.open(bench.store) as client:
         start = bench.value(CLOCK) + AHEAD_SECONDS + len(times) / 3000
         items = [(at.call(planned=start + t), when(datetime.fromtimestamp(start + t, UTC))) for t in times]
         for n in range(0, len(items), 1000):
@@ -192,7 +192,7 @@ def stored(bench: Bench, options: argparse.Namespace, times: list[float]) -> lis
 
 def live(bench: Bench, options: argparse.Namespace, times: list[float]) -> list[float]:
     """Measure jobs that are submitted when they are due."""
-    with members(bench):
+    with nodes(bench):
         Arrivals(bench, options.submitters, Live, bench.store).submit(times)
         bench.wait_idle()
     return [late for (late,) in bench.db.execute(LATENESS)]

@@ -61,11 +61,11 @@ def limit(bench: Bench, name: str = f"queue:{QUEUE}", **rules: Any) -> None:
         client.run(client.store.limits(SetLimit(name, **rules)))
 
 
-def members(bench: Bench, stack: ExitStack, schedulers: int = 1, workers: int = 1) -> None:
+def nodes(bench: Bench, stack: ExitStack, schedulers: int = 1, workers: int = 1) -> None:
     for _ in range(schedulers):
-        stack.enter_context(bench.member("scheduler"))
+        stack.enter_context(bench.node("scheduler"))
     for _ in range(workers):
-        stack.enter_context(bench.member("worker"))
+        stack.enter_context(bench.node("worker"))
 
 
 def forget(bench: Bench) -> None:
@@ -78,7 +78,7 @@ def slots(bench: Bench, report: Report, jobs: int) -> None:
             limit(bench, running=running)
             bench.submit(count, partial(times.call, seconds=seconds))
             began = time.monotonic()
-            members(bench, stack, 2, 2)
+            nodes(bench, stack, 2, 2)
             bench.wait_idle()
             took = time.monotonic() - began
         gaps = sorted(gap * 1000 for (gap,) in bench.db.execute(GAPS) if gap is not None)
@@ -95,9 +95,9 @@ def slots(bench: Bench, report: Report, jobs: int) -> None:
 
 def disturb(bench: Bench) -> None:
     """Run two workers, and keep them busy, restart one and kill one, each twice."""
-    with bench.member("worker"):
+    with bench.node("worker"):
         for stop in (signal.SIGTERM, signal.SIGKILL) * 2:
-            with bench.member("worker") as pid:
+            with bench.node("worker") as pid:
                 time.sleep(3)
                 bench.submit(3000)
                 bench.submit(40, partial(times.call, seconds=1.5))
@@ -113,12 +113,12 @@ def rate(bench: Bench, report: Report) -> None:
         with ExitStack() as stack, NamedTemporaryFile() as marks, Client.open(bench.store) as client:
             bench.env["BENCH_MARKS"] = marks.name
             client.submit_many([Submission(stamp.call(), tenant="rated")] * jobs)
-            members(bench, stack, 2, 0)
+            nodes(bench, stack, 2, 0)
             if workers == "away at first":
                 time.sleep(10)
             elif workers == "disturbed":
                 disturb(bench)
-            members(bench, stack, 0, 2)
+            nodes(bench, stack, 0, 2)
             bench.wait_idle()
             starts = sorted(map(float, marks))
         most = max(bisect_left(starts, at + 1) - n for n, at in enumerate(starts))
@@ -130,7 +130,7 @@ def tenants(bench: Bench, report: Report, held: int) -> None:
     limit(bench, "tenant:busy", running=2)
     for backlog in (0, min(5_000, held // 10), held):  # the small backlog lasts as long as the measurement
         with ExitStack() as stack:
-            members(bench, stack, 1, 1)
+            nodes(bench, stack, 1, 1)
             bench.submit(1)
             bench.wait("a run", lambda: bench.value("select count(*) from rota.history"))
             with Client.open(bench.store) as client:
@@ -158,7 +158,7 @@ def costs_with(tenants: int, singles: int) -> dict[str, float]:
     """The milliseconds of CPU time for each job, in a new store."""
     with open_bench() as bench, ExitStack() as stack, Client.open(bench.store) as client:
         bench.env["ROTA_APP"] = "rated_app:app"
-        pids = [stack.enter_context(bench.member(kind)) for kind in ("scheduler", "worker")]
+        pids = [stack.enter_context(bench.node(kind)) for kind in ("scheduler", "worker")]
         pids += [pid for name, pid in server_pids().items() if name == "postgres"]
         bench.wait("the limit", lambda: bench.value("select exists (select from rota.limits)"))
         client.wait(client.submit(rated.call(), tenant="first"))
@@ -186,13 +186,13 @@ def each(report: Report, options: argparse.Namespace) -> None:
 
 def plain_rate(bench: Bench, jobs: int, others: int = 0) -> float:
     """The jobs without a limit that end per second, once `others` limited runs have ended and the rest is held."""
-    with bench.member("worker", "--queue", OTHER):
-        with bench.member("scheduler"):
+    with bench.node("worker", "--queue", OTHER):
+        with bench.node("scheduler"):
             ready = "select count(*) >= %s and not exists (select from rota.job) from rota.history"
             bench.wait("the held runs", lambda: bench.value(ready, others), pause=0.5)
         bench.submit(jobs)
         with ExitStack() as stack:
-            members(bench, stack)
+            nodes(bench, stack)
             left = "select exists (select from rota.job) or exists (select from rota.run where handler = 'noop')"
             bench.wait("the plain jobs", lambda: not bench.value(left), pause=0.5)
     return float(bench.value(PLAIN_RATE))

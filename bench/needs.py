@@ -32,9 +32,9 @@ CHILDREN = 1000
 @contextmanager
 def members(bench: Bench) -> Iterator[list[int]]:
     """Run a worker, and then a scheduler. Yields their pids."""
-    with bench.member("worker") as worker:
+    with bench.node("worker") as worker:
         bench.wait("the worker", lambda: bench.value("select count(*) from rota.handler"))
-        with bench.member("scheduler") as scheduler:
+        with bench.node("scheduler") as scheduler:
             yield [worker, scheduler]
 
 

@@ -50,10 +50,10 @@ def urgent(options: argparse.Namespace, report: Report, broker: str) -> None:
     with open_bench(broker=broker) as bench, Client.open(bench.store) as client:
         store_jobs(bench, client, options.backlog, Submission(noop.call(a=1, b="hello")))
         waits = []
-        with bench.member("scheduler"), bench.member("worker"):
+        with bench.node("scheduler"), bench.node("worker"):
             bench.wait("the first runs", lambda: bench.value("select exists (select from rota.history)"))
             for n in range(options.urgent):
-                time.sleep(0.2 + n % 5 / 10)  # so that the submits meet the members' pauses at different points
+                time.sleep(0.2 + n % 5 / 10)  # so that the submits meet the nodes' pauses at different points
                 submitted = time.time()
                 waits.append(1000 * (client.wait(client.submit(started.call(), priority=5), timeout="2m") - submitted))
             left = options.backlog + len(waits) - bench.value(ENDED)
@@ -64,9 +64,9 @@ def rate(bench: Bench, client: Client, jobs: int) -> float:
     """Return the rate at which a new scheduler and a new worker execute plain jobs."""
     since, before = datetime.now(UTC), bench.value(ENDED)
     store_jobs(bench, client, jobs, Submission(noop.call(a=1, b="hello")))
-    with bench.member("worker"):
+    with bench.node("worker"):
         bench.wait("the worker", lambda: bench.value(LIVE) == 1)
-        with bench.member("scheduler"):
+        with bench.node("scheduler"):
             bench.wait("the last run", lambda: bench.value(ENDED) == before + jobs, 0.5)
     return float(bench.value(RATE, since))
 
@@ -78,7 +78,7 @@ def close_tenants(bench: Bench, client: Client, tenants: int) -> None:
     bench.db.execute(COPY_LIMIT, [tenants - 1])
     client.submit_many(Submission(noop.call(a=1, b="hello"), tenant=f"t{n}") for n in range(tenants))
     held = "select count(*) from rota.run where state = 'held'"
-    with bench.member("scheduler"):
+    with bench.node("scheduler"):
         bench.wait("the claims", lambda: bench.value("select count(*) from rota.run") == tenants, 0.25)
     check("runs of closed tenants that wait", bench.value(held), expected=tenants)
 

@@ -65,14 +65,14 @@ class Product:
     def measure(self) -> dict[str, float]:
         """Return the jobs per second in each phase."""
         self._store()
-        with self.bench.member("scheduler"):
+        with self.bench.node("scheduler"):
             fired = self._fired()
         drained = self._drained()
         self.bench.db.execute("truncate rota.history")
         self._store()
-        with ExitStack() as members:
+        with ExitStack() as nodes:
             for command in (self._worker,) * self._workers + (("scheduler",),):
-                members.enter_context(self.bench.member(*command))
+                nodes.enter_context(self.bench.node(*command))
             self._ended()
         return {"fired": fired, "drained": drained, "end_to_end": self._rate("claimed_at")}
 
@@ -104,9 +104,9 @@ class Product:
 
     def _drained(self) -> float:
         """Measure from the first begin to the last finish."""
-        with ExitStack() as members:
+        with ExitStack() as nodes:
             for _ in range(self._workers):
-                members.enter_context(self.bench.member(*self._worker))
+                nodes.enter_context(self.bench.node(*self._worker))
             self._ended()
         return self._rate("begun_at")
 

@@ -48,11 +48,11 @@ def measure(bench: Bench, marks: Path, options: argparse.Namespace, report: Repo
     """Measure live jobs alone, with stored jobs, and with the redrive."""
     db, runs = bench.db, options.runs
     worker = ("worker", "--concurrency", str(options.concurrency))
-    with bench.member("scheduler"), bench.member(*worker), live_work(bench.store, options.live):
+    with bench.node("scheduler"), bench.node(*worker), live_work(bench.store, options.live):
         db.execute(DEAD, [runs])
         db.execute("analyze rota.dead")
         bench.wait("the end of the first run", lambda: bench.value("select exists(select from rota.history)"))
-        time.sleep(5)  # let the jobs finish that were submitted before the members had joined
+        time.sleep(5)  # let the jobs finish that were submitted before the nodes had joined
         (before,) = db.execute("select clock_timestamp()").fetchone() or ()
         time.sleep(options.before)
         alone = lateness(bench, before, bench.value("select clock_timestamp()"))

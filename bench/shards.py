@@ -36,11 +36,11 @@ def measure(servers: Sequence[str], jobs: int) -> float:
         for n, store in enumerate(stores):
             store.env |= {"ROTA_BROKER": stores[0].broker, "ROTA_NAMESPACE": f"store{n}"}
             with on_core(n):
-                stack.enter_context(store.member("worker"))
+                stack.enter_context(store.node("worker"))
             store.submit(shares[n])
         for n, store in enumerate(stores):
             with on_core(n):
-                stack.enter_context(store.member("scheduler"))
+                stack.enter_context(store.node("scheduler"))
         for store in stores:
             store.wait_idle()
         counts, firsts, lasts = zip(*(store.db.execute(SPAN).fetchall()[0] for store in stores), strict=True)

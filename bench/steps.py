@@ -6,7 +6,7 @@ signals     on a quiet scheduler and worker: the time from the call of `signal` 
             from the call of `submit` until a handler starts
 turns       the time from the call of `signal` until an async handler has answered the last of --turns messages, after a replay
             of all earlier ones
-sleepers    empty jobs a second, the time of `status`, and the time that idle members spend in SQL, without and with --sleepers runs that
+sleepers    empty jobs a second, the time of `status`, and the time that idle nodes spend in SQL, without and with --sleepers runs that
             wait for a signal. They are copies of one real run.
 check       the time of `rota check` with --checked runs that wait for a signal, and with a tenth of them
 
@@ -31,9 +31,9 @@ from servers import Missing, venv
 NAME = "rota_bench_steps"
 DBOS = ROOT / ".rota" / "dbos"
 PAUSE = 0.05
-"""Seconds before each timed call, in which the members become idle."""
+"""Seconds before each timed call, in which the nodes become idle."""
 IDLE = 10
-"""Seconds for which the idle members are watched."""
+"""Seconds for which the idle nodes are watched."""
 BUSY = "select active_time from pg_stat_database where datname = current_database()"
 COLUMNS = """
 select string_agg(column_name, ', ') from information_schema.columns

@@ -26,7 +26,7 @@ lazy from pathlib import Path
 from common import Bench, Report, Size, live_work, open_bench, own_postgres, parse
 from rota.sched.scheduler.claims import Pacer
 from rota.sched.store.postgres.store import PostgresStore
-from rota.sched.store.values import NewMember
+from rota.sched.store.values import NewNode
 from statements import Counted, Statements
 from stock import store, store_far_ahead
 
@@ -48,17 +48,17 @@ class Claims:
 
     def __init__(self, bench: Bench, batch: int) -> None:
         self._store = PostgresStore(bench.store)
-        self._link = self._store.link("bench")
+        self._connection = self._store.connection("bench")
         self._batch = batch
         self.join()
 
     def leave(self) -> None:
         """Leave all partitions to a real scheduler."""
-        self._link.run(self._store.leave(self._member))
+        self._connection.run(self._store.leave(self._node))
 
     def join(self) -> None:
         """Become a scheduler."""
-        self._member = self._link.run(self._store.join(NewMember("scheduler", "bench", 0, "bench")))
+        self._node = self._connection.run(self._store.join(NewNode("scheduler", "bench", 0, "bench")))
         self.restart()
 
     def restart(self) -> None:
@@ -69,7 +69,7 @@ class Claims:
         """Claim batches until at least `jobs` jobs are claimed or none is due. Returns their number."""
         claimed = 0
         while claimed < jobs:
-            found = self._link.run(self._pacer.claim(self._member, (), self._batch))
+            found = self._connection.run(self._pacer.claim(self._node, (), self._batch))
             if found.wait:
                 break
             claimed += len(found.dispatches)
@@ -77,7 +77,7 @@ class Claims:
 
     def close(self) -> None:
         """Close the connection."""
-        self._link.close()
+        self._connection.close()
 
 
 def measure(bench: Bench, statements: Statements, claims: Claims, jobs: int) -> dict[str, Any]:
@@ -105,7 +105,7 @@ def lateness(bench: Bench, seconds: float) -> dict[str, float]:
     """Return the time from the submit of a job to its start, at 100 jobs a second."""
     bench.db.execute("truncate rota.run, rota.history")
     bench.db.execute("checkpoint")
-    with bench.member("scheduler"), bench.member("worker"):
+    with bench.node("scheduler"), bench.node("worker"):
         bench.submit(1)
         bench.wait("the first job", lambda: bench.value("select count(*) from rota.history"))
         with live_work(bench.store, 100):

@@ -22,7 +22,7 @@ from rota.sched.model.attempts import End
 from rota.sched.model.job import NewJob
 from rota.sched.scheduler.claims import scheduling_of
 from rota.sched.store import open_store
-from rota.sched.store.values import NewMember
+from rota.sched.store.values import NewNode
 from rota.sched.timing.schedule import Once
 from servers import MariaDB
 lazy from rota.sched.store.transaction import Transaction
@@ -30,24 +30,24 @@ lazy from rota.sched.store.transaction import Transaction
 BATCH = 500
 
 
-class Work:
+class Transactions:
     """The transactions of a client, a scheduler and a worker on one store."""
 
     def __init__(self, url: str) -> None:
         self.store = open_store(url)
         self.store.migrate()
         self._scheduling = scheduling_of(self.store)
-        self._link = self.store.link("bench")
+        self._connection = self.store.connection("bench")
         self._scheduler, self._worker = (
-            self._run(self.store.join(NewMember(kind, "bench", 1, "0"))) for kind in ("scheduler", "worker")
+            self._run(self.store.join(NewNode(kind, "bench", 1, "0"))) for kind in ("scheduler", "worker")
         )
 
     def close(self) -> None:
-        self._link.close()
+        self._connection.close()
         self.store.close()
 
     def _run(self, txn: Transaction[Any]) -> Any:
-        return self._link.run(txn)
+        return self._connection.run(txn)
 
     def finish(self, jobs: int, batch: int) -> float:
         """Takes jobs through the store in batches, and returns the jobs per second."""
@@ -71,7 +71,7 @@ class Work:
 
 def measure(name: str, url: str, options: argparse.Namespace, report: Report) -> None:
     """Measure one store."""
-    with closing(Work(url)) as work:
+    with closing(Transactions(url)) as work:
         work.finish(BATCH, BATCH)
         batched = [work.finish(options.jobs, BATCH) for _ in range(options.rounds)]
         single = [work.finish(options.jobs // 50, 1) for _ in range(options.rounds)]

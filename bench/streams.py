@@ -29,10 +29,10 @@ NAME = "rota_bench_streams"
 @contextmanager
 def fleet(runs: int) -> Iterator[Bench]:
     """Run a scheduler, and workers with a slot for each run."""
-    with open_bench(name=NAME) as bench, ExitStack() as members:
+    with open_bench(name=NAME) as bench, ExitStack() as nodes:
         bench.env |= {"ROTA_APP": "streams_app:app", "ROTA_CONCURRENCY": str(runs // WORKERS)}
         for kind in ("scheduler", *["worker"] * WORKERS):
-            members.enter_context(bench.member(kind))
+            nodes.enter_context(bench.node(kind))
         bench.wait("all members", lambda: bench.value(LIVE) == 1 + WORKERS)
         yield bench
 

@@ -40,7 +40,7 @@ def measure(form: str, rows: int, report: Report, smaller: float | None = None) 
         with file.open("w") as sink:
             sink.write(header)
             sink.writelines(map(row.format, range(rows)))
-        with bench.member("worker"):
+        with bench.node("worker"):
             bench.wait("the handlers", lambda: bench.value("select exists(select from rota.handler)"))
         seconds, memory, stored = submit(bench, file)
         again, _, doubled = submit(bench, file)

@@ -100,9 +100,9 @@ def rates(options: argparse.Namespace, *, tenants: bool) -> dict[str, float]:
         bench.lift_cap(4 * options.jobs)
         submitted = submit(client, options.jobs, tenants=tenants, keys=False)
         bench.db.execute("vacuum analyze rota.job")
-        with ExitStack() as members:
+        with ExitStack() as nodes:
             for kind in ("worker", "scheduler"):
-                members.enter_context(bench.member(kind))
+                nodes.enter_context(bench.node(kind))
             bench.wait_idle()
         with_keys = submit(client, options.jobs, tenants=tenants, keys=True)
         return {"submitted": submitted, "end_to_end": bench.value(RATE), "submitted_with_keys": with_keys}

@@ -44,7 +44,7 @@ def main() -> None:
     report, singles, shared = Report("together", options), [], []
     with open_bench(name="rota_bench_together") as bench, Client.open(bench.store) as client:
         bench.env |= {"ROTA_APP": "together_app:app", "ROTA_CONCURRENCY": str(options.slots)}
-        with bench.member("scheduler"), bench.member("worker"):
+        with bench.node("scheduler"), bench.node("worker"):
             bench.wait("all members", lambda: bench.value(LIVE) == 1 + 1)
             alone = {name: spread((lone(client, name) for _ in range(5)), 1) for name in together_app.app.handlers}
             for _ in rounds(options, report):

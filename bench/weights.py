@@ -28,9 +28,9 @@ def measure(bench: Bench, starts: int, seconds: float, bundle: int) -> dict[str,
         for queue, number in jobs.items():
             bench.lift_cap(number, queue)
             client.submit_many([Submission(note_start.call(queue, seconds), queue=queue) for _ in range(number)])
-        with bench.member("scheduler"):
+        with bench.node("scheduler"):
             bench.wait("the backlogs", lambda: bench.value(PUBLISHED) == sum(jobs.values()))
-        with bench.member("worker", *(f"--queue={queue}:{weight}" for queue, weight in WEIGHTS.items())):
+        with bench.node("worker", *(f"--queue={queue}:{weight}" for queue, weight in WEIGHTS.items())):
             bench.wait("the starts", lambda: marks.read_text().count("\n") >= starts)
         first = marks.read_text().split()[:starts]
     return {queue: first.count(queue) for queue in WEIGHTS}

@@ -23,7 +23,7 @@ from rota.sched.base import user_warnings
 from rota.sched.base.arguments import check_filled, check_storable, quoted
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.client.client import Client
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 from typer.core import TyperCommand, TyperGroup
 
 EXIT_CODES = {

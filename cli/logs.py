@@ -13,7 +13,7 @@ from rota.cli.render.output import json_line, shown
 from rota.sched.base.masks import mask_text
 from rota.sched.base.replacements import replace
 from rota.sched.handlers.context import current_run
-from rota.sched.member.lifecycle import enable_own_loggers
+from rota.sched.node.lifecycle import enable_own_loggers
 from rota.workers.execution import log_capture
 
 _LIMIT = 8000
@@ -105,7 +105,7 @@ def configure(level: str, *, as_json: bool = False) -> None:
             library.setLevel(logging.WARNING)
 
 
-def configure_member(level: str, *, as_json: bool = False, of_app: str | None = None) -> None:
+def configure_node(level: str, *, as_json: bool = False, of_app: str | None = None) -> None:
     """Sets up logging in a scheduler or worker. A level other than info applies to Rota's loggers even if the app sets another.
 
     of_app: the level of all other loggers, if it differs.

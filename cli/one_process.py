@@ -17,7 +17,7 @@ from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.ids import RunKey
 from rota.sched.store.views import Filter
 lazy from rota.sched.client.client import AsyncClient
-lazy from rota.sched.store.protocol import AsyncLink, Store
+lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 
 LOCAL = "local:"
 """The broker inside a process."""
@@ -85,19 +85,19 @@ def _lock_file(file: sqlite3.Connection) -> bool:
     return True
 
 
-async def recover(store: Store, link: AsyncLink | AsyncClient, lease: float) -> None:
+async def recover(store: Store, connection: AsyncStoreConnection | AsyncClient, lease: float) -> None:
     """Recovers the runs of an earlier process on this host that was killed, and whose messages are gone."""
-    status = await link.run(store.status())
-    for member in status.members:
-        if member["host"] == socket.gethostname() and (member["pid"] == os.getpid() or not _exists(member["pid"])):
-            await link.run(store.leave(member["id"]))
+    status = await connection.run(store.status())
+    for node in status.members:
+        if node["host"] == socket.gethostname() and (node["pid"] == os.getpid() or not _exists(node["pid"])):
+            await connection.run(store.leave(node["id"]))
     queues = [queue["name"] for queue in status.queues]
-    while (done := await link.run(store.sweep(lease, queues, 0.0))).requeued or done.adopted or done.missing:
+    while (done := await connection.run(store.sweep(lease, queues, 0.0))).requeued or done.adopted or done.missing:
         pass
     # The messages of retries are gone, too. Have them published again at the times when the retries are due.
-    retries = (await link.run(store.find("run", Filter(state="retrying", limit=None)))).rows
+    retries = (await connection.run(store.find("run", Filter(state="retrying", limit=None)))).rows
     refs = [(RunKey(run["job_id"], run["scheduled_for"]), run["dispatch"]) for run in retries]
-    await link.run(store.redispatch(refs))
+    await connection.run(store.redispatch(refs))
 
 
 def _exists(pid: int) -> bool:

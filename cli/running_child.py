@@ -4,7 +4,7 @@ import os
 import sys
 from multiprocessing.connection import Connection
 
-from rota.sched.member.lifecycle import die_with_parent
+from rota.sched.node.lifecycle import die_with_parent
 
 
 def main() -> int:

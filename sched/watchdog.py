@@ -82,7 +82,7 @@ class Server(Protocol):
         """
 
     def end(self, session: Any) -> None:
-        """Ends a session whose client has gone, if it is surely that client's. Raises Unreachable."""
+        """Ends a session whose client has gone, if it is certainly that client's. Raises Unreachable."""
 
 
 class Watch:

@@ -146,7 +146,7 @@ def _only_the_programs_of_core(pytestconfig: pytest.Config) -> Iterator[None]:
 
 @pytest.fixture(autouse=True)
 def _own_problems() -> Iterator[None]:
-    """A process remembers a silent or refused connection for some seconds. Members in the next test must not report it."""
+    """A process remembers a silent or refused connection for some seconds. Nodes in the next test must not report it."""
     yield
     watchdog._watchdog.problems, watchdog._watchdog.alert_until = Stalls(), 0.0
 

@@ -58,7 +58,7 @@ class Order(NamedTuple):
 
     @property
     def is_short(self) -> bool:
-        """Whether this is a command of `rota` that runs no member. Tests check the whole exit of all other programs."""
+        """Whether this is a command of `rota` that runs no node. Tests check the whole exit of all other programs."""
         own = self.args[0].endswith("/rota") or self.words[:2] == ["-m", "rota.cli"]
         return own and not {"scheduler", "worker", "run", "dev", "web"} & {*self.args}
 

@@ -46,11 +46,11 @@ class Vhosts:
         self._used: deque[Used] = deque()
         self._spare: list[str] = []
         self._shared: Definitions = {}
-        """The contents of a vhost after a member has declared the shared topology."""
+        """The contents of a vhost after a node has declared the shared topology."""
 
     @contextmanager
     def lend(self, *, declared: bool) -> Iterator[str]:
-        """Yields a member's URL of a vhost without messages. With `declared`, it has the shared topology, and otherwise nothing."""
+        """Yields a node's URL of a vhost without messages. With `declared`, it has the shared topology, and otherwise nothing."""
         while self._used and self._used[0].ended < time.monotonic() - REST:
             name, _, reusable = self._used.popleft()
             if reusable and self._restore(name):
@@ -128,9 +128,9 @@ class Vhosts:
 async def _declare(url: str) -> None:
     from rota.sched.broker.rabbitmq import Publisher  # noqa: PLC0415 - tests that need no broker can run without it
 
-    link = Publisher(url, "tests")
-    await link.start(BOUND)
+    connection = Publisher(url, "tests")
+    await connection.start(BOUND)
     try:
-        assert await link.declare() == []
+        assert await connection.declare() == []
     finally:
-        await link.close()
+        await connection.close()

@@ -35,7 +35,6 @@ from rota.sched.client.explain.findings import TROUBLE
 from rota.sched.client.explain.reasons import CODES, Reason
 from rota.sched.gateway.client import TIMEOUT
 from rota.sched.handlers.handler import Handler, HandlerOptions
-from rota.sched.member.settings import Settings
 from rota.sched.model.backfill import Gap
 from rota.sched.model.dead import DeadResult
 from rota.sched.model.declared_schedules import Applied
@@ -44,6 +43,7 @@ from rota.sched.model.filters import JobKeywords, RunKeywords, Which
 from rota.sched.model.on_dead import ReportedRun
 from rota.sched.model.request import Options
 from rota.sched.model.submission import KeywordOptions
+from rota.sched.node.settings import Settings
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.views import JobView
 from rota.sched.timing.schedule import Schedule

@@ -1,10 +1,10 @@
 """Run two schedulers and two workers in the background, with servers of this checkout. For `make up` and `make down`.
 
-    stack.py up      start servers and members that are not running, print their URLs as `export ROTA_...` lines
-    stack.py down    drain and stop the members, then stop the servers
+    stack.py up      start servers and nodes that are not running, print their URLs as `export ROTA_...` lines
+    stack.py down    drain and stop the nodes, then stop the servers
     stack.py clean   stop everything and delete `.rota` with all data
 
-The members run the demo app (compose/demo/app.py) and write their logs to `.rota/log`. If something cannot be installed or
+The nodes run the demo app (compose/demo/app.py) and write their logs to `.rota/log`. If something cannot be installed or
 started, the exit status is 3 and stderr has one line with the reason.
 """
 
@@ -25,13 +25,13 @@ lazy from servers.services import Urls
 ROOT = Path(__file__).resolve().parent.parent
 DEMO = Path("compose", "demo")
 NAME = "rota_stack"  # the database and the vhost
-MEMBERS = {"scheduler-1": "scheduler", "scheduler-2": "scheduler", "worker-1": "worker", "worker-2": "worker"}
+NODES = {"scheduler-1": "scheduler", "scheduler-2": "scheduler", "worker-1": "worker", "worker-2": "worker"}
 READY_SECONDS = 60.0
 DRAIN_SECONDS = 30.0
 
 
 class Stack:
-    """The servers and members of the checkout at `root`."""
+    """The servers and nodes of the checkout at `root`."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -39,7 +39,7 @@ class Stack:
         self.file = root / ".rota" / "stack.json"
 
     def up(self) -> dict[str, str]:
-        """Start the servers and members that are not running and return their settings. Raises `Missing`, `NotReady`."""
+        """Start the servers and nodes that are not running and return their settings. Raises `Missing`, `NotReady`."""
         try:
             settings = self._settings(self.services.up())
             self._start({**os.environ, **settings, "PYTHONPATH": str(self.root / DEMO)})
@@ -52,34 +52,34 @@ class Stack:
     def _start(self, env: Mapping[str, str]) -> None:
         self._rota(env, "migrate")
         subprocess.run([sys.executable, str(self.root / DEMO / "app.py")], env=env, check=True)
-        # The vhost may belong to a database that was dropped since. The doctor fails because no member is running yet.
+        # The vhost may belong to a database that was dropped since. The doctor fails because no node is running yet.
         with suppress(NotReady):
             self._rota(env, "doctor", "--take-broker")
-        members = self._alive()
-        for name, command in MEMBERS.items():
-            if name not in members:
-                members[name] = self._spawn(name, command, env)
-                self.file.write_text(json.dumps(members), encoding="utf-8")
+        nodes = self._alive()
+        for name, command in NODES.items():
+            if name not in nodes:
+                nodes[name] = self._spawn(name, command, env)
+                self.file.write_text(json.dumps(nodes), encoding="utf-8")
         if not process.wait_until(lambda: self._ready(env), READY_SECONDS, every=0.5):
             raise NotReady(f"the members did not start within {READY_SECONDS:.0f} s: see {self._log('*')}")
 
     def down(self) -> None:
-        """Drain and stop the members, then stop the servers unless another process uses them."""
+        """Drain and stop the nodes, then stop the servers unless another process uses them."""
         self.stop()
         if not self.services.down():
             print("the servers are in use: they stop when the last process that uses them ends", file=sys.stderr)
 
     def clean(self) -> None:
-        """Stop the members and servers and delete their data."""
+        """Stop the nodes and servers and delete their data."""
         self.stop()
         self.services.clean()
 
     def stop(self) -> None:
-        """Let the members drain for up to half a minute, then kill them."""
-        members = self._alive()
-        for pid, _ in members.values():
+        """Let the nodes drain for up to half a minute, then kill them."""
+        nodes = self._alive()
+        for pid, _ in nodes.values():
             os.kill(pid, signal.SIGTERM)
-        for pid, mark in members.values():
+        for pid, mark in nodes.values():
             process.wait_until(lambda: not process.alive(pid, mark), DRAIN_SECONDS)  # noqa: B023 - called at once
             process.end(pid, mark, ((signal.SIGKILL, 5.0),))
         self.file.unlink(missing_ok=True)
@@ -110,10 +110,10 @@ class Stack:
 
     def _ready(self, env: Mapping[str, str]) -> bool:
         try:
-            members = json.loads(self._rota(env, "status", "--json"))["members"]
+            nodes = json.loads(self._rota(env, "status", "--json"))["members"]
         except NotReady, ValueError, KeyError:
             return False
-        return len([member for member in members if member["state"] == "live"]) >= len(MEMBERS)
+        return len([node for node in nodes if node["state"] == "live"]) >= len(NODES)
 
     def _rota(self, env: Mapping[str, str], *arguments: str) -> str:
         command: Sequence[str] = [self._program(), *arguments]

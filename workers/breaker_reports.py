@@ -15,7 +15,7 @@ from rota.sched.base.errors import RotaError, Unreachable
 from rota.sched.model.limits import Limit, LimitChange, PauseLimit, ReportOutcomes
 from rota.sched.model.request import REASON_LIMIT
 lazy from rota.sched.model.attempts import End, Fault
-lazy from rota.sched.store.protocol import AsyncLink, Store
+lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 
 log = logging.getLogger("rota.workers.pipeline")  # users configure this name
 
@@ -26,8 +26,8 @@ _Scope = tuple[str, str | None]
 class BreakerReports:
     """Collects the outcomes of a worker's limited runs, and turns their faults into changes of limits."""
 
-    def __init__(self, member: int) -> None:
-        self._by = f"worker {member}"
+    def __init__(self, node: int) -> None:
+        self._by = f"worker {node}"
         self._unsent: deque[LimitChange] = deque()
         self._outcomes: defaultdict[_Scope, str] = defaultdict(str)
         """The unreported outcomes, one digit for each attempt: 1 for an error that a breaker counts, and 0 otherwise."""
@@ -70,12 +70,12 @@ class BreakerReports:
         self._errors, self._pauses = {}, {}
         return changes
 
-    async def send(self, store: Store, link: AsyncLink) -> None:
+    async def send(self, store: Store, connection: AsyncStoreConnection) -> None:
         """Reports the noted faults. Raises Unreachable, and keeps the remaining faults for the next call."""
         self._unsent += self.changes()
         while self._unsent:
             try:
-                await link.run(store.limits(self._unsent[0]))
+                await connection.run(store.limits(self._unsent[0]))
             except Unreachable:
                 raise
             except RotaError as error:  # another version of the app may have removed the limit

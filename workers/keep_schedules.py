@@ -18,13 +18,13 @@ from collections.abc import Callable, Collection, Sequence
 
 from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.client.apply import declared_job
-from rota.sched.member.lifecycle import tolerant
 from rota.sched.model.declared_schedules import CALENDAR, DECLARES, UNSTORED, Applied, memories
+from rota.sched.node.lifecycle import tolerant
 from rota.sched.store.common.apply import apply_calendars, apply_schedules
-from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.transaction import Queries, Transaction, transaction
 lazy from rota.sched.apps.app import App
-lazy from rota.sched.member.stats import Stats
-lazy from rota.sched.store.protocol import AsyncLink, Store
+lazy from rota.sched.node.stats import Stats
+lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 lazy from rota.sched.store.views import Row
 
 log = logging.getLogger("rota.schedules")
@@ -41,29 +41,31 @@ class ScheduleKeeper:
     def __init__(
         self,
         store: Store,
-        link: AsyncLink,
+        connection: AsyncStoreConnection,
         apps: Sequence[App],
         stats: Stats,
         of_host: Callable[[Row], bool] = lambda _: False,
     ) -> None:
-        self._apps, self._stats = [_AppSchedules(store, link, app, of_host) for app in apps], stats
+        self._apps, self._stats = [_AppSchedules(store, connection, app, of_host) for app in apps], stats
         self.declares = {each.name: each.hashes for each in self._apps}
         """The hash of each calendar and schedule, by app and name. The store must have these before the worker's first check."""
         self.on_change: Callable[[str], None] = log.info
         """Receives a line for each schedule that this worker has changed."""
         stats.set(DECLARES, self.declares)
 
-    async def check(self, member: int) -> None:
+    async def check(self, node: int) -> None:
         for each in self._apps:
-            await tolerant(log, "cannot store the schedules", each.check(member, self.on_change))
+            await tolerant(log, "cannot store the schedules", each.check(node, self.on_change))
         self._stats.set(UNSTORED, next(filter(None, (each.problem for each in self._apps)), None))
 
 
 class _AppSchedules:
     """The schedules of one app, and what the worker knows about that app's other workers."""
 
-    def __init__(self, store: Store, link: AsyncLink, app: App, of_host: Callable[[Row], bool]) -> None:
-        self._store, self._link, self._app, self.name = store, link, app, app.name
+    def __init__(
+        self, store: Store, connection: AsyncStoreConnection, app: App, of_host: Callable[[Row], bool]
+    ) -> None:
+        self._store, self._connection, self._app, self.name = store, connection, app, app.name
         self._of_host = of_host
         self._calendars = {CALENDAR + name: each for name, each in app.calendars.items()}
         self.hashes = {name: each.stamp for name, each in self._calendars.items()}
@@ -88,21 +90,23 @@ class _AppSchedules:
             return f"the workers of app {self.name} disagree about {', '.join(self._disputed[:5])}"
         return next(iter(self._errors.values()), None)
 
-    async def check(self, member: int, on_change: Callable[[str], None]) -> None:
+    async def check(self, node: int, on_change: Callable[[str], None]) -> None:
         """Stores the schedules if a worker has come or gone. Otherwise tries only those again that have failed."""
         now = time.monotonic()
         seconds = max(0.0, now - self._checked_at) + OVERLAP_SECONDS
         search = transaction(reads=True, single=True, again=True)(self._store.declaring_workers)
-        workers = {*await self._link.run(search(self.name, seconds))}
+        workers = {*await self._connection.run(search(self.name, seconds))}
         names = [*self.hashes, None] if workers - self._workers else [*self._errors]
         if names:
-            await self._store_each(member, names, on_change)
+            await self._store_each(node, names, on_change)
         self._workers, self._checked_at = workers, now
 
-    async def _store_each(self, member: int, names: Sequence[str | None], on_change: Callable[[str], None]) -> None:
+    async def _store_each(self, node: int, names: Sequence[str | None], on_change: Callable[[str], None]) -> None:
         """Stores schedules in one transaction. If that fails, stores them one by one, so that none blocks another."""
         try:
-            changes = await self._link.run(Transaction("apply", lambda: self._apply(member, names), pinned=False))
+            changes = await self._connection.run(
+                Transaction("apply", lambda: self._apply(node, names), use_indexes=False)
+            )
         except Unreachable:
             raise
         except Exception as error:  # noqa: BLE001 - the app's jobs still have to run
@@ -110,7 +114,7 @@ class _AppSchedules:
                 self._failed(names[0], error)
                 return
             for name in names:
-                await self._store_each(member, [name], on_change)
+                await self._store_each(node, [name], on_change)
             return
         self._errors = {name: error for name, error in self._errors.items() if name not in names}
         for each in changes:
@@ -134,12 +138,12 @@ class _AppSchedules:
             log.error("%s", text)
         self._errors[name] = text
 
-    def _apply(self, member: int, names: Collection[str | None]) -> Steps[list[Applied]]:
+    def _apply(self, node: int, names: Collection[str | None]) -> Queries[list[Applied]]:
         store, own = self._store, self.hashes
         yield from store.lock_declarations()  # first, so that a worker which has stored a schedule is among the live ones
-        if (member, True) not in (yield from store.declaring_workers(self.name, 0.0)):
+        if (node, True) not in (yield from store.declaring_workers(self.name, 0.0)):
             return []  # this worker was declared dead, and another version may have taken over
-        reports = [figures.get(DECLARES, {}) for figures in (yield from store.figures().steps())]
+        reports = [figures.get(DECLARES, {}) for figures in (yield from store.figures().queries())]
         others = [each[self.name] for each in reports if each.get(self.name, own) != own]
         disputed = {name for each in others for name, _ in each.items() ^ own.items()}
         versions = {
@@ -160,7 +164,7 @@ class _AppSchedules:
         done = yield from apply_calendars(store, calendars, versions)
         jobs = [declared_job(self._app, name) for name in names if name is not None and name not in self._calendars]
         return done + (
-            yield from apply_schedules(store, self.name, jobs, f"worker {member}", prune=None in names, keeps=keeps)
+            yield from apply_schedules(store, self.name, jobs, f"worker {node}", prune=None in names, keeps=keeps)
         )
 
     def _note_dispute(self, names: list[str]) -> None:

@@ -17,7 +17,7 @@ succeeded although its answer was lost, and this message may be the only one tha
 state of such a run, and `_explain` decides about the message.
 
 Ends with the writes of `ctx.write` take another way to the store (`committers.py`). An end may first have to wait for
-code of its attempt that is still running (`held_ends.py`).
+code of its attempt that is still running (`deferred_ends.py`).
 
 `slots.py` decides how many runs may begin. `suspects.py` separates runs that may crash their worker from all others.
 `messages.py` settles messages, that is, acknowledges, returns or defers them. `breaker_reports.py` reports the failures
@@ -42,31 +42,31 @@ from rota.sched.broker import parked
 from rota.sched.broker.messages import PROBE, Delivery
 from rota.sched.broker.topology import MAX_DELAY, queue_of
 from rota.sched.broker.work import decode
-from rota.sched.member.lifecycle import Backoff, set_within, tolerant, until_first
-from rota.sched.member.stats import Stats, average
 from rota.sched.model.attempts import Begins, Begun, End, Standing, entry
 from rota.sched.model.limits.held import AHEAD_SECONDS
 from rota.sched.model.limits.pace import MOMENT
 from rota.sched.model.run import UNKNOWN_SECONDS
 from rota.sched.model.states import is_idle, of_later_release
+from rota.sched.node.lifecycle import Backoff, set_within, tolerant, until_first
+from rota.sched.node.stats import Stats, average
 from rota.workers.attempts.attempt import NOT_REPEATED, Attempt, Bundle, DeliveredRun
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.attempts.judge_attempt import has_failed, judge
 from rota.workers.attempts.slots import BATCH, Slots
 from rota.workers.breaker_reports import BreakerReports
 from rota.workers.commits.committers import Committers
+from rota.workers.deferred_ends import DeferredEnds
 from rota.workers.execution import failure_log
-from rota.workers.held_ends import HeldEnds
 from rota.workers.inbox.earlier_runs import EarlierRuns
 from rota.workers.inbox.messages import FairQueue, Messages, WeightedQueue
 from rota.workers.processes.locks import Locks
 from rota.workers.suspects import LOOK_SECONDS, Suspects
 lazy from rota.sched.broker.protocol import Consumer, Publisher
 lazy from rota.sched.handlers.handler import Handler
-lazy from rota.sched.member.heartbeat import Trust
-lazy from rota.sched.member.settings import Settings
 lazy from rota.sched.model.metrics import Refusal
-lazy from rota.sched.store.protocol import AsyncLink, Store
+lazy from rota.sched.node.heartbeat import Lease
+lazy from rota.sched.node.settings import Settings
+lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 lazy from rota.workers.commits.connection_pools import Pools
 lazy from rota.workers.execution.executor import Ended, Executor
 
@@ -91,14 +91,14 @@ class Pipeline:
     """
 
     store: Store
-    begin_link: AsyncLink
-    end_link: AsyncLink
+    begin_connection: AsyncStoreConnection
+    end_connection: AsyncStoreConnection
     consumer: Consumer
     publisher: Publisher
     handlers: Mapping[str, Handler[..., Any]]
     execute: Callable[[Callable[[list[Ended]], None]], Executor]
-    member: int
-    trust: Trust
+    node: int
+    lease: Lease
     settings: Settings
     stats: Stats
     pools: Pools
@@ -110,12 +110,12 @@ class Pipeline:
 
     def __post_init__(self) -> None:
         self.executor = self.execute(self._judge)
-        self.held = HeldEnds(self.store, self.end_link, self.executor.works, self._pass_on)
+        self.held = DeferredEnds(self.store, self.end_connection, self.executor.works, self._pass_on)
         self._wake = asyncio.Event()
         repeatable = all(handler.repeatable for handler in self.handlers.values())
         self.slots = Slots(
             self.settings.concurrency,
-            self.trust,
+            self.lease,
             lambda: self.writes.spared + len(self.held.ends) + self.executor.gathering.spared,
             self._wake,
             repeatable,
@@ -131,9 +131,9 @@ class Pipeline:
         """The inbox, if the queues have weights."""
         self._inbox = FairQueue() if self.weighted is None else self.weighted
         self.messages = Messages(self.consumer, self.publisher, self.stats, self._inbox)
-        self._earlier = EarlierRuns(self.store, self.begin_link, self._inbox, self.handlers)
+        self._earlier = EarlierRuns(self.store, self.begin_connection, self._inbox, self.handlers)
         self._suspects = Suspects(self.slots, self.messages, self.locks)
-        self._breakers = BreakerReports(self.member)
+        self._breakers = BreakerReports(self.node)
         self.writes = Committers(self.pools, self._written, self._write_failed)
         self._beginning = asyncio.Lock()
         """Locked from a begin until its runs are in `running`."""
@@ -155,7 +155,7 @@ class Pipeline:
     # The two halves.
 
     async def begin_runs(self) -> None:
-        """The first half: from messages to running handlers. Raises Superseded if this member was declared dead."""
+        """The first half: from messages to running handlers. Raises Superseded if this node was declared dead."""
         backoff = Backoff(0.1, 2.0)
         while True:
             batch = await self._next_batch()
@@ -179,7 +179,9 @@ class Pipeline:
             batch = self._outbox[:BATCH]
             try:
                 with self.stats.stalls.watch("end", "unsettled", "it cannot store the outcomes of runs"):
-                    await self._breakers.send(self.store, self.end_link)  # comes first, because the ends free slots
+                    await self._breakers.send(
+                        self.store, self.end_connection
+                    )  # comes first, because the ends free slots
                     refused = await self._write(batch)
             except Unreachable as error:  # some of the ends may have been stored anyway
                 log.warning("the outcomes of %s runs are waiting for the store: %s", len(batch), error)
@@ -258,8 +260,8 @@ class Pipeline:
                 if not alone:
                     await self._earlier.swap_in(batch)
                 refs = [(key, delivered.work.dispatch) for key, delivered in batch.items()]
-                begin = self.store.begin(self.member, refs, self.handlers, self.settings.unknown_after, suspects=alone)
-                begins = self._earlier.note(batch, await self.begin_link.run(begin))
+                begin = self.store.begin(self.node, refs, self.handlers, self.settings.unknown_after, suspects=alone)
+                begins = self._earlier.note(batch, await self.begin_connection.run(begin))
             except BaseException as error:
                 self._inbox.put_back(batch.values())
                 self._refund(batch.values())
@@ -389,7 +391,7 @@ class Pipeline:
         If the store rejects a result, the run is dead. If it rejects an error, the run goes on without it. This replaces the end in `batch`.
         """
         try:
-            return await self.end_link.run(self.store.settle([end for _, end in batch]))
+            return await self.end_connection.run(self.store.settle([end for _, end in batch]))
         except Unreachable:
             raise
         except RotaError as error:
@@ -405,7 +407,7 @@ class Pipeline:
             reason = f"the handler's result or error cannot be stored: {error}"
             kind = "dead" if end.kind == "succeeded" else end.kind
             batch[0] = attempt, (plain := end._replace(kind=kind, reason=reason, result=None, error=None))
-            return await self.end_link.run(self.store.settle([plain]))
+            return await self.end_connection.run(self.store.settle([plain]))
 
     def _acknowledge(self, batch: list[tuple[Attempt, End]], refused: Mapping[RunKey, Standing]) -> None:
         """Settles the messages of runs whose ends are stored."""
@@ -438,7 +440,7 @@ class Pipeline:
 
         The decision depends on the run's state, because this may be the run's only message.
         """
-        if standing.owner == self.member and (delivered.key, standing.fence) not in self.running:
+        if standing.owner == self.node and (delivered.key, standing.fence) not in self.running:
             self._doubt([delivered.key])  # the store assigned the run to this worker, but the answer was lost
         match standing.state:
             case None:
@@ -558,8 +560,8 @@ class Pipeline:
                 return
             news = {attempt: attempt.progress for attempt in self.running.values() if attempt.progress is not None}
             progress = [attempt.end("progress", result=text) for attempt, text in news.items()]
-            comparison = self.store.compare(self.member, set(self.running), set(self._doubtful), progress)
-            cancelled = await tolerant(log, "cannot sync the runs with the store", self.end_link.run(comparison))
+            comparison = self.store.compare(self.node, set(self.running), set(self._doubtful), progress)
+            cancelled = await tolerant(log, "cannot sync the runs with the store", self.end_connection.run(comparison))
         if cancelled is None:
             return
         for run in cancelled & self.running.keys():
@@ -595,7 +597,7 @@ class Pipeline:
 
     def _handed_back(self, attempt: Attempt) -> End:
         kind, why = ("WorkerBusy", "had no free thread") if self.slots.open else ("WorkerStopped", "was stopped")
-        note = entry(attempt.run.attempt, kind, f"worker {self.member} {why}")
+        note = entry(attempt.run.attempt, kind, f"worker {self.node} {why}")
         if attempt.started and not attempt.handler.repeatable:
             return attempt.end("dead", f"its worker {why}, {NOT_REPEATED}", error=note)
         return attempt.end("release", error=note)

@@ -28,10 +28,10 @@ from typing import Any
 from rota.sched.base.errors import Unreachable
 from rota.sched.broker.protocol import MOST_HELD, Consumer
 from rota.sched.broker.topology import work_queue
-from rota.sched.member.lifecycle import set_within
+from rota.sched.node.lifecycle import set_within
 lazy from rota.sched.handlers.handler import Handler
-lazy from rota.sched.member.heartbeat import Trust
-lazy from rota.sched.member.settings import Settings
+lazy from rota.sched.node.heartbeat import Lease
+lazy from rota.sched.node.settings import Settings
 lazy from rota.workers.inbox.messages import WeightedQueue
 lazy from rota.workers.pipeline import Pipeline
 
@@ -71,7 +71,7 @@ class Prefetch:
 
     consumer: Consumer
     pipeline: Pipeline
-    trust: Trust
+    lease: Lease
     queues: Sequence[str]
     settings: Settings
     handlers: Iterable[Handler[..., Any]] = ()
@@ -98,7 +98,7 @@ class Prefetch:
         while True:
             alone = self.pipeline.in_order = await self._runs_in_order()
             full = self.pipeline.slots.full(0.5) and not alone
-            if not self.trust.valid:
+            if not self.lease.valid:
                 await self._stop()
             elif self._current:
                 await self._adapt(full=full, keeps=alone)
@@ -107,7 +107,7 @@ class Prefetch:
             await asyncio.sleep(0.1)
             if full or not self.pipeline.waiting:
                 settled = self.pipeline.idle and self._current == self._least
-                await set_within(self.pipeline.slots.stirred, min(10.0 if settled else 2.0, max(0.0, self.trust.left)))
+                await set_within(self.pipeline.slots.stirred, min(10.0 if settled else 2.0, max(0.0, self.lease.left)))
                 self.pipeline.slots.stirred.clear()
 
     async def _runs_in_order(self) -> bool:

@@ -7,7 +7,7 @@ from rota.sched.apps.several_apps import queues_of
 from rota.sched.base.errors import UsageError
 from rota.sched.base.weights import parse_queues
 lazy from rota.sched.apps.app import App
-lazy from rota.sched.member.settings import Settings
+lazy from rota.sched.node.settings import Settings
 
 log = logging.getLogger("rota.workers.service")  # users configure this name
 

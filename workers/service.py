@@ -1,12 +1,12 @@
 """The worker process.
 
-It joins as a *member*: it registers in the store under an id, with a lease that its heartbeats renew. Then it runs
+It joins as a *node*: it registers in the store under an id, with a lease that its heartbeats renew. Then it runs
 handlers, drains and leaves. If it is declared dead, it joins again under a new id, which starts a new *membership*. If
 its parent has replaced it, it retires: it takes no more runs, and leaves after the last one has ended.
 
 It has one asyncio loop, a heartbeat thread, and threads for handlers. Heartbeats have their own connection to the
 store. The statements that begin runs and those that store outcomes share another, unless they are busy
-(`member_links.py`). Handlers use additional ones. `pipeline.py` describes how a run passes through the worker.
+(`node_connections.py`). Handlers use additional ones. `pipeline.py` describes how a run passes through the worker.
 """
 
 import asyncio
@@ -27,10 +27,13 @@ from rota.sched.broker.choice import STORE
 from rota.sched.broker.topology import CONTROL
 from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
-from rota.sched.member import broker_care, monitor
-from rota.sched.member.direct_url import require_direct
-from rota.sched.member.heartbeat import Trust, join
-from rota.sched.member.lifecycle import (
+from rota.sched.model.declared_schedules import DECLARES
+from rota.sched.model.limits import EnforceLimits
+from rota.sched.model.states import DRAINING
+from rota.sched.node import broker_care, monitor
+from rota.sched.node.direct_url import require_direct
+from rota.sched.node.heartbeat import Lease, join
+from rota.sched.node.lifecycle import (
     LAST_ACTS,
     enable_own_loggers,
     end_after,
@@ -43,37 +46,34 @@ from rota.sched.member.lifecycle import (
     until,
     until_first,
 )
-from rota.sched.member.same_server import SameServer
-from rota.sched.member.stats import Stats
-from rota.sched.model.declared_schedules import DECLARES
-from rota.sched.model.limits import EnforceLimits
-from rota.sched.model.states import DRAINING
+from rota.sched.node.same_server import SameServer
+from rota.sched.node.stats import Stats
 from rota.sched.store import open_store
-from rota.sched.store.member_links import MemberLinks
+from rota.sched.store.node_connections import NodeConnections
 from rota.sched.store.values import OtherBroker
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.concurrency import event_loop, run_threads
 from rota.workers.concurrency.forks import separate_forks
 from rota.workers.concurrency.left_work import watch_pools
+from rota.workers.deferred_ends import leave_without_threads
 from rota.workers.execution import log_capture
 from rota.workers.execution.blocked_loop import WorkerHeartbeat
 from rota.workers.execution.context import RunContext
 from rota.workers.execution.executor import PATIENCE, Executor
 from rota.workers.execution.isolated import Isolated
-from rota.workers.held_ends import leave_without_threads
 from rota.workers.keep_schedules import ScheduleKeeper
 from rota.workers.pipeline import Pipeline
 from rota.workers.prefetch import Prefetch
 from rota.workers.processes.locks import Locks
 from rota.workers.processes.process_metrics import ProcessMetrics, of_app
 from rota.workers.processes.recycling import recycle_reason, resident_memory
-from rota.workers.processes.worker_processes import ParentLink, State
+from rota.workers.processes.worker_processes import ParentPipe, State
 from rota.workers.served_queues import queue_weights, served_queues
 from rota.workers.undo_losses import undo_losses
 lazy from rota.sched.apps.app import App
-lazy from rota.sched.member.settings import Settings
 lazy from rota.sched.model.attempts import Begun
-lazy from rota.sched.store.protocol import AsyncLink
+lazy from rota.sched.node.settings import Settings
+lazy from rota.sched.store.protocol import AsyncStoreConnection
 
 log = logging.getLogger(__name__)
 
@@ -82,18 +82,18 @@ def run_worker(
     settings: Settings,
     app: App,
     prepare: Callable[[], None] | None = None,
-    parent: ParentLink | None = None,
+    parent: ParentPipe | None = None,
     main: Callable[[Settings, App, Worker, asyncio.Event], Awaitable[object]] | None = None,
 ) -> int:
     """Runs a worker until SIGTERM or SIGINT, then drains it. Returns the exit code.
 
     prepare: is called first in each process of an isolated handler. It has to be picklable.
-    parent: the link to the parent process, which serves this worker's metrics, and replaces the worker once it has
+    parent: the connection to the parent process, which serves this worker's metrics, and replaces the worker once it has
         reached `--max-runs` or `--max-memory`.
     main: runs the worker together with a scheduler, for `rota run`.
 
     At the start, raises Unreachable or NotMigrated if the store is not usable, and ForeignVhost if the broker's vhost belongs to
-    another store. Later, the worker waits until both are usable again. Raises OtherBroker if live members use another broker.
+    another store. Later, the worker waits until both are usable again. Raises OtherBroker if live nodes use another broker.
     """
     for each in app.apps:
         default.use_store(settings.store, each)
@@ -145,7 +145,7 @@ def refuse_green_threads() -> None:
 
 class Worker:
     def __init__(
-        self, settings: Settings, app: App, prepare: Callable[[], None] | None = None, parent: ParentLink | None = None
+        self, settings: Settings, app: App, prepare: Callable[[], None] | None = None, parent: ParentPipe | None = None
     ) -> None:
         self._settings = settings
         self._app = app.load()
@@ -154,11 +154,14 @@ class Worker:
         self._queues = served_queues(app, parse_queues(settings.queues))
         self._weights = queue_weights(app, settings)
         self._store = open_store(settings.store, settings.store_direct)
-        self._links = links = MemberLinks(self._store, "worker")
-        self._begin_link, self._end_link = links.link("worker begin"), links.link("worker finish")
+        self._connections = connections = NodeConnections(self._store, "worker")
+        self._begin_connection, self._end_connection = (
+            connections.connection("worker begin"),
+            connections.connection("worker finish"),
+        )
         self._pools = Pools(self._store, settings.concurrency)
         self._stats = Stats()
-        self.schedules = ScheduleKeeper(self._store, self._end_link, self._app.apps, self._stats)
+        self.schedules = ScheduleKeeper(self._store, self._end_connection, self._app.apps, self._stats)
         self._port: ThreadingHTTPServer | None = None
         self.metrics = self._open_metrics() if settings.metrics else None
         self._isolated = Isolated(settings, prepare, self.metrics)
@@ -167,18 +170,18 @@ class Worker:
             settings.namespace,
             store=settings.store,
             lease=settings.lease,
-            links=links,
+            connections=connections,
             in_order=settings.concurrency == 1,
         )
         self._broker = name_of(broker)
         self._publisher = broker.publisher("rota worker publish")
         self._consumer = broker.consumer("rota worker consume", self._broker_up)
         self._server = SameServer(
-            self._consumer, self._broker, self._stats, lambda: self._end_link.run(self._store.figures())
+            self._consumer, self._broker, self._stats, lambda: self._end_connection.run(self._store.figures())
         )
         self._cancel_requested = asyncio.Event()
         self._cut_off: dict[int, list[Begun]] = {}
-        """The unfinished runs of each earlier member id whose lease expired while the store was unreachable."""
+        """The unfinished runs of each earlier node id whose lease expired while the store was unreachable."""
         self._limited = any("limit" in row.options for each in app.apps for row in rows_of(each))
         self._retiring = asyncio.Event()
         self._finished = False
@@ -218,7 +221,7 @@ class Worker:
             enable_own_loggers()
             watch_pools()
             try:
-                async with self._links.tended():
+                async with self._connections.tended():
                     await self._run(stop)
             finally:
                 await self._isolated.close()
@@ -230,7 +233,7 @@ class Worker:
         if prefetch is not None:
             runs += prefetch.pipeline.executor.runs
             if settings.metrics:  # or a successor would not be ready until its first heartbeat
-                self._figures(prefetch.trust, prefetch.pipeline)
+                self._figures(prefetch.lease, prefetch.pipeline)
         return State(
             started=self.started,
             serving=prefetch is not None and prefetch.consuming and self._consumer.up,
@@ -240,42 +243,42 @@ class Worker:
         )
 
     async def _run(self, stop: asyncio.Event) -> None:
-        identity = await self._begin_link.run(self._store.identity())  # fails at once if the store is not usable
+        identity = await self._begin_connection.run(self._store.identity())  # fails at once if the store is not usable
         await require_direct(self._store)
-        await self.announce(self._end_link)
+        await self.announce(self._end_connection)
         await self._publisher.start(store=identity)
         await self._consumer.subscribe(CONTROL, lambda _: self._cancel_requested.set())
         await self._consumer.start(store=identity)
-        await rejoining(lambda: self._try_membership(stop), stop, self._settings.lease)
+        await rejoining(lambda: self._try_registration(stop), stop, self._settings.lease)
         for each in (self._consumer, self._publisher):
             await each.close()
         if not self.abandoned:
             await self._pools.close()
 
-    async def announce(self, link: AsyncLink, member: int | None = None) -> None:
+    async def announce(self, connection: AsyncStoreConnection, node: int | None = None) -> None:
         """Announces this worker's handlers, limits and queues to the store. Raises Refused if they clash with another app's."""
         store, apps = self._store, self._app.apps
-        announce = partial(store.declare, member)
+        announce = partial(store.declare, node)
         undeclared = set(self._queues) - queues_of(self._app)
         for app in apps:
             own = queues_of(app) | (undeclared if app is apps[0] else set())
-            await link.run(announce(rows_of(app), [queue for queue in self._queues if queue in own]))
+            await connection.run(announce(rows_of(app), [queue for queue in self._queues if queue in own]))
 
-    async def _declare(self, member: int) -> None:
-        """Announces the handlers as this member, together with their limits, the weights of the queues, and the schedules.
+    async def _declare(self, node: int) -> None:
+        """Announces the handlers as this node, together with their limits, the weights of the queues, and the schedules.
 
         Then applies those limits to the runs that schedulers had claimed before the store knew the limits.
         """
         # Schedulers need the weights before the first run frees a slot of a limit.
         weights = {"weights": self._weights} if self._weights else {}
-        await self._end_link.run(self._store.beat(member, {**weights, DECLARES: self.schedules.declares}, None))
-        await self.announce(self._end_link, member)
+        await self._end_connection.run(self._store.beat(node, {**weights, DECLARES: self.schedules.declares}, None))
+        await self.announce(self._end_connection, node)
         if self._limited:
-            await self._end_link.run(self._store.limits(EnforceLimits()))
+            await self._end_connection.run(self._store.limits(EnforceLimits()))
 
-    async def _announce_again(self, member: int) -> None:
+    async def _announce_again(self, node: int) -> None:
         """Repeats the announcement, because the store forgets handlers that no worker has announced for a while."""
-        await tolerant(log, "cannot announce the handlers", self.announce(self._end_link, member))
+        await tolerant(log, "cannot announce the handlers", self.announce(self._end_connection, node))
 
     async def _broker_up(self) -> None:
         for drift in await self._declare_queues(shared=True):
@@ -284,15 +287,15 @@ class Worker:
     async def _declare_queues(self, shared: bool) -> list[str]:  # noqa: FBT001 - as `keep_declared` calls it
         """Declares the queues that this worker serves. Returns how existing queues differ from their declarations.
 
-        shared: also declare the exchanges and queues that all members use. They are many, so a worker declares them
+        shared: also declare the exchanges and queues that all nodes use. They are many, so a worker declares them
             only when it connects or a publish has failed. Otherwise the schedulers maintain them.
         """
         drifts = await self._consumer.declare() if shared else []
         return drifts + [drift for queue in self._queues if (drift := await self._consumer.declare_work_queue(queue))]
 
-    async def _try_membership(self, stop: asyncio.Event) -> None:
+    async def _try_registration(self, stop: asyncio.Event) -> None:
         try:
-            await self._membership(stop)
+            await self._registration(stop)
         except OtherBroker:
             raise
         except Superseded as error:
@@ -301,27 +304,27 @@ class Worker:
         except RotaError as error:
             log.warning("this worker gives up its id: %s", error)
 
-    async def _membership(self, stop: asyncio.Event) -> None:
-        """Runs one membership, until the process stops or a scheduler declares the member dead."""
+    async def _registration(self, stop: asyncio.Event) -> None:
+        """Runs one membership, until the process stops or a scheduler declares the node dead."""
         store, settings = self._store, self._settings
         await until_first(stop.wait(), self._server.admit(settings.beat, settings.lease))
-        member, trust = await join(store, self._begin_link, "worker", settings.lease, self._broker)
-        await self._declare(member)
+        node, lease = await join(store, self._begin_connection, "worker", settings.lease, self._broker)
+        await self._declare(node)
         await self._undo_losses()
         self._stats.rejoin()
         queues = [f"{queue}:{weight}" for queue, weight in self._weights.items()] or self._queues
-        log.info("worker %s joined, queues %s", member, ", ".join(queues))
-        context = partial(RunContext, pools=self._pools, trust=trust)
+        log.info("worker %s joined, queues %s", node, ", ".join(queues))
+        context = partial(RunContext, pools=self._pools, lease=lease)
         pipeline = Pipeline(
             store,
-            self._begin_link,
-            self._end_link,
+            self._begin_connection,
+            self._end_connection,
             consumer=self._consumer,
             publisher=self._publisher,
             handlers=self._app.handlers,
             execute=partial(Executor, settings.concurrency, context, self._isolated),
-            member=member,
-            trust=trust,
+            node=node,
+            lease=lease,
             settings=settings,
             stats=self._stats,
             pools=self._pools,
@@ -331,11 +334,11 @@ class Worker:
         )
         heart = WorkerHeartbeat(
             store,
-            member,
-            trust,
+            node,
+            lease,
             self._stats,
             beat=settings.beat,
-            figures=lambda: (self._report(trust, pipeline), None),
+            figures=lambda: (self._report(lease, pipeline), None),
             running=pipeline.running,
         )
         heart.start()
@@ -348,7 +351,7 @@ class Worker:
                 asyncio.wait([beginning, ending], return_when=asyncio.FIRST_COMPLETED),
                 self._serve(pipeline, stop),
                 self._watch_runs(pipeline, stop),
-                every(min(600.0, settings.unknown_after / 3), lambda: self._announce_again(member)),
+                every(min(600.0, settings.unknown_after / 3), lambda: self._announce_again(node)),
                 self._server.watch(settings.beat),
                 broker_care.keep_declared(self._consumer, settings, self._declare_queues, pipeline.messages.failed),
             )
@@ -356,21 +359,19 @@ class Worker:
                 self._stats.set(DRAINING, [name for name, each in pipeline.handlers.items() if not each.repeatable])
                 heart.hurry()  # SIGKILL may follow within seconds
                 await self._drain(pipeline, stop)
-                report, ends = self._report(trust, pipeline, final=True), pipeline.last_ends()
+                report, ends = self._report(lease, pipeline, final=True), pipeline.last_ends()
                 if outlived := bool(ends) or any(map(pipeline.executor.works, pipeline.running.values())):
-                    log.warning(
-                        "worker %s leaves when its process has ended, because handlers are still running", member
-                    )
-                    LAST_ACTS.append(partial(leave_without_threads, settings.store, member, report, ends))
+                    log.warning("worker %s leaves when its process has ended, because handlers are still running", node)
+                    LAST_ACTS.append(partial(leave_without_threads, settings.store, node, report, ends))
                 else:
                     await asyncio.to_thread(heart.stop)  # a heartbeat after leaving would look like a death
-                    await self._end_link.run(store.leave(member, report))
-                    log.info("worker %s left", member)
+                    await self._end_connection.run(store.leave(node, report))
+                    log.info("worker %s left", node)
             elif any(half.done() and isinstance(half.exception(), StoreFault) for half in (beginning, ending)):
                 # Report the failure now. Every membership may end like this before its first heartbeat, and then
                 # nothing else would show the cause.
-                last = store.beat(member, self._report(trust, pipeline), None)
-                await tolerant(log, "cannot report the failure", self._end_link.run(last))
+                last = store.beat(node, self._report(lease, pipeline), None)
+                await tolerant(log, "cannot report the failure", self._end_connection.run(last))
         finally:
             await self._consumer.cancel()
             beginning.cancel()
@@ -384,7 +385,7 @@ class Worker:
             if not outlived:
                 await asyncio.to_thread(heart.stop)
             if heart.cut_off and pipeline.lost:
-                self._cut_off[member] = [run for run in pipeline.lost if pipeline.handlers[run.handler].repeatable]
+                self._cut_off[node] = [run for run in pipeline.lost if pipeline.handlers[run.handler].repeatable]
                 await self._undo_losses()
         for half in (beginning, ending):
             if not half.cancelled():
@@ -392,7 +393,7 @@ class Worker:
 
     async def _serve(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
         """Stores the schedules, and then takes runs. The heartbeats have to run by now, because storing may take long."""
-        check = partial(self.schedules.check, pipeline.member)
+        check = partial(self.schedules.check, pipeline.node)
         await check()
         self.started = True
         await until_first(self._take_runs(pipeline, stop), every(self._settings.beat, check))
@@ -401,7 +402,7 @@ class Worker:
         """Consumes the queues until this worker retires. Then waits for its runs, however long they take, and sets `stop`."""
         if not self._retiring.is_set():
             handlers = pipeline.handlers.values()
-            self._prefetch = Prefetch(self._consumer, pipeline, pipeline.trust, self._queues, self._settings, handlers)
+            self._prefetch = Prefetch(self._consumer, pipeline, pipeline.lease, self._queues, self._settings, handlers)
             try:
                 await until_first(self._prefetch.run(), self._retiring.wait())
             finally:
@@ -409,7 +410,7 @@ class Worker:
                 self._earlier_runs += pipeline.executor.runs
         pipeline.slots.open = False
         await self._consumer.cancel()
-        log.info("worker %s retires: %s running", pipeline.member, len(pipeline.running))
+        log.info("worker %s retires: %s running", pipeline.node, len(pipeline.running))
         while not pipeline.idle:
             pipeline.messages.return_waiting()
             if pipeline.slots.full(0.5):  # long runs have all threads
@@ -423,18 +424,18 @@ class Worker:
 
         A run dies after three such losses, so these must not count. If the store is still down, the next join retries.
         """
-        for member, runs in list(self._cut_off.items()):
+        for node, runs in list(self._cut_off.items()):
             try:
-                await undo_losses(self._store, self._end_link, member, runs)
+                await undo_losses(self._store, self._end_connection, node, runs)
             except Unreachable:
                 return
             except RotaError as error:
-                log.warning("cannot record that worker %s was only disconnected, and did not crash: %s", member, error)
+                log.warning("cannot record that worker %s was only disconnected, and did not crash: %s", node, error)
             else:
                 log.warning(
-                    "worker %s could not reach the store, so its %s runs are not blamed for a crash", member, len(runs)
+                    "worker %s could not reach the store, so its %s runs are not blamed for a crash", node, len(runs)
                 )
-            del self._cut_off[member]
+            del self._cut_off[node]
 
     async def _watch_runs(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
         """Looks after the runs that have begun. They need that during a drain, too, which may take hours."""
@@ -505,20 +506,20 @@ class Worker:
         await until(lambda: pipeline.idle, 0.7 * rest)
         await self._publisher.flush(0.5)
 
-    def _report(self, trust: Trust, pipeline: Pipeline, *, final: bool = False) -> Mapping[str, Any]:
-        """Returns the metrics for the member's row, together with the trends of each handler and queue."""
+    def _report(self, lease: Lease, pipeline: Pipeline, *, final: bool = False) -> Mapping[str, Any]:
+        """Returns the metrics for the node's row, together with the trends of each handler and queue."""
         trends = self._stats.trends.packed(final=final)
         others = {name: app.name for app in self._app.apps[1:] for name in app.handlers}
         apps = {"app": self._app.name, **({"apps": others} if others else {})}
-        return {**self._figures(trust, pipeline), "trends": {**apps, **trends}}
+        return {**self._figures(lease, pipeline), "trends": {**apps, **trends}}
 
-    def _figures(self, trust: Trust, pipeline: Pipeline) -> Mapping[str, Any]:
-        """Returns the metrics for the member's row. The heartbeat thread calls this as well."""
+    def _figures(self, lease: Lease, pipeline: Pipeline) -> Mapping[str, Any]:
+        """Returns the metrics for the node's row. The heartbeat thread calls this as well."""
         coroutines = pipeline.executor.stuck_coroutines
         unknown = {"unknown_handler": f"it lacks {', '.join(sorted(names))}"} if (names := pipeline.unknown) else {}
         self._stats.report(
             {**broker_care.problems(self._consumer, self._publisher), **pipeline.unreadable, **unknown},
-            lease=not trust.valid,
+            lease=not lease.valid,
             stuck_threads=len(pipeline.executor.stuck) > coroutines
             or run_threads.stuck(PATIENCE)
             or pipeline.held.longer_than(PATIENCE),
@@ -527,7 +528,7 @@ class Worker:
         self._stats.set("running", len(pipeline.running))
         self._stats.set("run_s", self._stats.run_seconds.copy())
         listens = self._settings.broker == STORE
-        self._stats.set("connections", self._links.most + listens + self._pools.most)
+        self._stats.set("connections", self._connections.most + listens + self._pools.most)
         self._stats.set("held", self._consumer.held)
         self._stats.set("serves", self._queues if self._prefetch is not None and self._consumer.up else [])
         if self._weights:

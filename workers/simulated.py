@@ -7,11 +7,11 @@ from typing import Any
 
 from rota.sched.apps.several_apps import picker, rows_of
 from rota.sched.base.ids import RunKey
-from rota.sched.broker.work import Work
+from rota.sched.broker.work import WorkItem
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.scheduler.dispatch import TRICKLE
 from rota.sched.scheduler.simulated import DEFAULTS, SimulatedScheduler
-from rota.sched.store.values import NewMember
+from rota.sched.store.values import NewNode
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.breaker_reports import BreakerReports
@@ -24,7 +24,7 @@ lazy from rota.sched.model.attempts import Begun, Dispatch, End, Standing
 lazy from rota.workers.commits.connection_pools import Pools
 
 
-class Trusted:
+class EndlessLease:
     """A lease that never expires."""
 
     valid = True
@@ -126,8 +126,8 @@ class SimulatedWorker:
         self.queues = self._queues_of(app)
         watch_pools()
         self._declare(None)
-        self.member = self._run(self._store.join(NewMember("worker", "sandbox", 0, "0")))
-        self._breakers = BreakerReports(self.member)
+        self.node = self._run(self._store.join(NewNode("worker", "sandbox", 0, "0")))
+        self._breakers = BreakerReports(self.node)
         self.announce()
         self.beat()
         if limits and any(handler.limit for each in app.apps for handler in each.handlers.values()):
@@ -135,22 +135,22 @@ class SimulatedWorker:
 
     def announce(self) -> None:
         """Announces the handlers. The store forgets those that no worker has announced for a while."""
-        self._declare(self.member)
+        self._declare(self.node)
 
     @staticmethod
     def _queues_of(app: App) -> list[str]:
         return sorted({handler.queue for each in app.apps for handler in each.handlers.values()})
 
-    def _declare(self, member: int | None) -> None:
+    def _declare(self, node: int | None) -> None:
         for app in self.app.apps:
-            self._run(self._store.declare(member, rows_of(app, limits=self._limits), self._queues_of(app)))
+            self._run(self._store.declare(node, rows_of(app, limits=self._limits), self._queues_of(app)))
 
     def beat(self) -> None:
-        self._run(self._store.beat(self.member, {"serves": self.queues, "weights": self.app.weights}))
+        self._run(self._store.beat(self.node, {"serves": self.queues, "weights": self.app.weights}))
 
     def leave(self) -> None:
         """Removes this worker from the store. A scheduler later takes back the runs whose attempts have not ended."""
-        self._run(self._store.leave(self.member))
+        self._run(self._store.leave(self.node))
 
     def earlier_run(self, queue: str, until: str | None) -> list[Dispatch]:
         return self._run(self._store.earlier_runs(queue, until, self.app.handlers, 1))
@@ -159,11 +159,11 @@ class SimulatedWorker:
         """Begins the run of a message. Returns the state of the run if the store refuses."""
         key = RunKey(message.job_id, message.scheduled_for)
         refs = [(key, message.dispatch)]
-        begins = self._run(self._store.begin(self.member, refs, self.app.handlers, DEFAULTS.unknown_after))
+        begins = self._run(self._store.begin(self.node, refs, self.app.handlers, DEFAULTS.unknown_after))
         if not begins.begun:
             return begins.refused[key]
         (run,) = begins.begun
-        delivered = DeliveredRun(None, Work(*key, message.dispatch), key, message.queue, 0.0)
+        delivered = DeliveredRun(None, WorkItem(*key, message.dispatch), key, message.queue, 0.0)
         handler = picker(self.app)(self.app.handlers[run.handler], message.queue)
         return Attempt(delivered, run, handler, time.monotonic(), checkpoint=run.checkpoint)
 

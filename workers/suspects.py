@@ -87,7 +87,7 @@ class Suspects:
             return None
         now = time.monotonic()
         if self._waiting is not None:
-            if not (self.slots.open and self.slots.trust.valid):
+            if not (self.slots.open and self.slots.lease.valid):
                 self.end_turn()
             elif self._quiet(now) and (self.locks.take(Lock.BUSY) or now >= self._pause_ends):
                 self._pause(now, paused=True)

@@ -5,13 +5,13 @@ import signal
 
 import schedules
 from rota import Client, Submission, cron
-from rota_app import WORKERS as _MEMBERS
+from rota_app import WORKERS as _NODES
 from rota_app import app, noop, prepare
 from tally import ARGS
 
 __all__ = ["WORKERS", "app", "prepare"]
 
-WORKERS = [*_MEMBERS, ["python", "herd_rota.py"]]
+WORKERS = [*_NODES, ["python", "herd_rota.py"]]
 loaded = app.handler(schedules.loaded)
 
 if __name__ == "__main__":

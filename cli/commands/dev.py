@@ -29,7 +29,7 @@ from rota.sched.base import extras
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 lazy from rota.cli import logs
 lazy from rota.cli.app_files import reference_of, same_file
 lazy from rota.cli.live_view import show_runs
@@ -40,7 +40,7 @@ lazy from rota.sched.apps.load_app import load_app
 lazy from rota.sched.broker.choice import STORE as IN_STORE
 lazy from rota.sched.client import default
 lazy from rota.sched.client.client import AsyncClient
-lazy from rota.sched.member.lifecycle import end_at_once, stop_on_signals, until_all_end, until_first
+lazy from rota.sched.node.lifecycle import end_at_once, stop_on_signals, until_all_end, until_first
 lazy from rota.sched.store import open_store
 lazy from rota.sched.store.protocol import Store
 lazy from rota.workers.concurrency import event_loop
@@ -81,7 +81,7 @@ def dev(app: str | None, queue: list[str] | None, **options: Any) -> None:
     options["drain_timeout"] = None if os.environ.get("ROTA_DRAIN_TIMEOUT") else 5
     found = Settings.from_env(os.environ, app=reference_of(app), queues=queues, **options).need("app")
     level = found.log_level if "log_level" in found.chosen(os.environ, options) else None
-    prepare = partial(logs.configure_member, level or "warning", as_json=output.scripted.get(), of_app=level or "info")
+    prepare = partial(logs.configure_node, level or "warning", as_json=output.scripted.get(), of_app=level or "info")
     prepare()
     with watching() as changes:
         changed = _load_and_run(found, options, prepare, changes)
@@ -151,7 +151,7 @@ async def _run_here(settings: Settings, app: App, changes: int, prepare: Callabl
     return await _run(changes, settings, app, worker, stop_on_signals(drain=settings.drain_timeout))
 
 
-async def _run_in_bridge(changes: int, results: int | None, *members: Any) -> str | None:
+async def _run_in_bridge(changes: int, results: int | None, *nodes: Any) -> str | None:
     """Runs the scheduler and Rota's worker for a Celery app.
 
     Celery's worker takes over the main process, so these two run in a child process, the bridge.
@@ -162,7 +162,7 @@ async def _run_in_bridge(changes: int, results: int | None, *members: Any) -> st
         os.set_inheritable(results, False)
         output.scripted.set(True)
         output.results.set(os.fdopen(results, "w", buffering=1, encoding=sys.stdout.encoding, closefd=False))
-    return await _run(changes, *members)
+    return await _run(changes, *nodes)
 
 
 def _migrate(store: Store) -> None:
@@ -177,10 +177,10 @@ async def _run(changes: int, settings: Settings, app: App, worker: Worker, stop:
     store = open_store(settings.store)
     _migrate(store)
     with closing(store), alone(store):
-        link = store.async_link("dev")
+        connection = store.async_connection("dev")
         if settings.broker.startswith(LOCAL):
-            await recover(store, link, settings.lease)
-        await worker.announce(link)  # so that a job can be submitted as soon as the next line is printed
+            await recover(store, connection, settings.lease)
+        await worker.announce(connection)  # so that a job can be submitted as soon as the next line is printed
         worker.schedules.on_change = output.say
         place = _open_console(settings)
         output.say(*_introduction(settings, app, store, place).split("\n"))
@@ -195,7 +195,7 @@ async def _run(changes: int, settings: Settings, app: App, worker: Worker, stop:
         finally:
             changed.cancel()
             await client.close()
-            await link.close()
+            await connection.close()
     return changed.result() if changed.done() and not changed.cancelled() else None
 
 

@@ -15,7 +15,7 @@ from functools import partial
 from typing import Any
 
 import typer
-from rota.cli.commands import scheduler_worker as members
+from rota.cli.commands import scheduler_worker as nodes
 from rota.cli.common import command, need_unix
 from rota.cli.options import flag, several, text
 from rota.cli.render import output
@@ -25,8 +25,8 @@ lazy from rota.cli.one_process import LOCAL, alone, recover
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.client import default
 lazy from rota.sched.client.client import AsyncClient
-lazy from rota.sched.member.lifecycle import stop_on_signals, until, until_all_end
-lazy from rota.sched.member.settings import Settings
+lazy from rota.sched.node.lifecycle import stop_on_signals, until, until_all_end
+lazy from rota.sched.node.settings import Settings
 lazy from rota.sched.scheduler.service import Scheduler, tune_collections
 lazy from rota.sched.store import open_store
 lazy from rota.workers.hosted.host import Start
@@ -41,7 +41,7 @@ lazy from rota.workers.service import Worker, refuse_green_threads, run_worker
     options={
         "app": several("APP...", "The apps to run, each as a file or MODULE:app. Default: ROTA_APP."),
         "migrate": flag("--migrate", "Create or update the store's schema first."),
-        **members.WORKER,
+        **nodes.WORKER,
         "store": text("The store. Default: ROTA_STORE, or that of App(store=...).", "URL"),
     },
 )
@@ -58,14 +58,14 @@ def run(app: list[str] | None, queue: list[str] | None, **options: Any) -> None:
 
 def run_app(*, migrate: bool, on_start: Callable[[], object] = int, **options: Any) -> int:
     """Does the work of `rota run`, and returns the exit code. Calls `on_start` once the worker and the schedules are in place."""
-    settings = members.start_member("app", **options)
-    app, chosen = members.load(settings), settings.chosen(os.environ, options)
+    settings = nodes.start_node("app", **options)
+    app, chosen = nodes.load(settings), settings.chosen(os.environ, options)
     if "store" not in chosen:
         settings = replace(settings, store=default.store_of(app)).need("store")
     settings = settings.with_broker(LOCAL)
     if migrate:
-        members.migrate(settings.store, sql=False)
-    prepare = partial(members.prepare_process, settings.log_level, as_json=output.scripted.get())
+        nodes.migrate(settings.store, sql=False)
+    prepare = partial(nodes.prepare_process, settings.log_level, as_json=output.scripted.get())
     main = partial(_run_both, on_start=on_start)
     if launch := next((each.launch for each in app.apps if each.launch), None):
         return launch(Start(settings, app.apps, chosen, prepare, output.scripted.get(), main))[0]
@@ -80,7 +80,7 @@ def run_app(*, migrate: bool, on_start: Callable[[], object] = int, **options: A
     queue_weights(app, settings)  # an error is reported once, and not by each process
     refuse_green_threads()
     tune_collections()
-    workers = WorkerProcesses(settings, partial(members.work, prepare))
+    workers = WorkerProcesses(settings, partial(nodes.work, prepare))
 
     async def supervise() -> None:
         await main(settings, app, workers, stop_on_signals(drain=settings.drain_timeout + 1))  # the workers end first

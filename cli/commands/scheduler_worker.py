@@ -1,4 +1,4 @@
-"""The commands config, migrate, scheduler and worker. A *member* is a scheduler or worker process."""
+"""The commands config, migrate, scheduler and worker. A *node* is a scheduler or worker process."""
 
 import asyncio
 import os
@@ -19,18 +19,18 @@ lazy from rota.cli import logs
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.apps.load_app import load_app
 lazy from rota.sched.broker import open_broker, parked
-lazy from rota.sched.member.lifecycle import enable_own_loggers, hide_environment
-lazy from rota.sched.member.settings import Settings
+lazy from rota.sched.node.lifecycle import enable_own_loggers, hide_environment
+lazy from rota.sched.node.settings import Settings
 lazy from rota.sched.scheduler.service import run_scheduler
 lazy from rota.sched.store import open_store
 lazy from rota.sched.store.common import migration_progress
 lazy from rota.sched.store.protocol import Store
 lazy from rota.workers.hosted.host import Start
-lazy from rota.workers.processes.worker_processes import ParentLink, run_children
+lazy from rota.workers.processes.worker_processes import ParentPipe, run_children
 lazy from rota.workers.served_queues import queue_weights
 lazy from rota.workers.service import refuse_green_threads, run_worker
 
-MEMBER = {
+NODE = {
     **STORE,
     **BROKER,
     "lease": text("Time without a heartbeat after which a scheduler or worker counts as dead. Default: 15s.", "D"),
@@ -47,7 +47,7 @@ QUEUES = {
 }
 WORKER = {
     **QUEUES,
-    **MEMBER,
+    **NODE,
     "concurrency": text("Maximum number of concurrent runs in each process. Default: 16, or Celery's own.", "N"),
     "processes": text("The number of processes. For Celery, it multiplies the concurrency. Default: 1.", "N"),
     "max_runs": text("Replace a process after this many runs. Default: never.", "N"),
@@ -59,9 +59,9 @@ WORKER = {
 
 
 @command("rota config", "rota config --json", options={**STORE, **BROKER})
-def config(**links: Any) -> None:
+def config(**connections: Any) -> None:
     """Print the effective settings, without passwords."""
-    value = common.settings(**links).with_broker().to_json()
+    value = common.settings(**connections).with_broker().to_json()
     output.report(value)
     cells = ((name, f"ROTA_{name.upper()}", each if each != [] else None) for name, each in value.items())
     output.table(["SETTING", "VARIABLE", "VALUE"], cells, "nothing")
@@ -96,8 +96,8 @@ def _moving_old_commands(store: Store, url: str | None) -> Iterator[None]:
     """Surrounds a migration. A store with schema 0007 has its AMQP commands in another queue, so it also needs the broker."""
     schema = None
     try:
-        with closing(store.link("migrate")) as link:
-            link.run(store.identity())
+        with closing(store.connection("migrate")) as connection:
+            connection.run(store.identity())
     except NotMigrated as error:
         schema = error.schema
     settings = common.settings(store=url) if schema == "0007" else None
@@ -123,7 +123,7 @@ async def _move_old_commands(settings: Settings) -> None:
     "rota scheduler",
     "rota scheduler --drain-timeout 10s",
     options={
-        **MEMBER,
+        **NODE,
         "batch": text("Claim at most this many jobs at once. Default: 500.", "N"),
         "confirm_window": text("Stop claiming while this many runs await a confirm. Default: 2000.", "N"),
         "reconcile_after": text(
@@ -140,7 +140,7 @@ def scheduler(**options: Any) -> None:
     It runs until SIGTERM or SIGINT, then finishes its work. It logs to stderr, with --json as JSON lines.
     """
     need_unix("`rota scheduler`")
-    settings = start_member("store", "broker", **options)
+    settings = start_node("store", "broker", **options)
     raise typer.Exit(run_scheduler(settings))
 
 
@@ -160,7 +160,7 @@ def worker(app: list[str] | None, queue: list[str] | None, **options: Any) -> No
     """
     need_unix("`rota worker`")
     queues = tuple(queue or ()) or None
-    settings = start_member("store", "broker", "app", app=",".join(app) if app else None, queues=queues, **options)
+    settings = start_node("store", "broker", "app", app=",".join(app) if app else None, queues=queues, **options)
     prepare = partial(prepare_process, settings.log_level, as_json=output.scripted.get())
     loaded = load(settings)
     if launch := next((each.launch for each in loaded.apps if each.launch), None):
@@ -174,7 +174,7 @@ def worker(app: list[str] | None, queue: list[str] | None, **options: Any) -> No
     raise typer.Exit(run_worker(settings, loaded, prepare))
 
 
-def work(prepare: Callable[[], None], settings: Settings, parent: ParentLink) -> int:
+def work(prepare: Callable[[], None], settings: Settings, parent: ParentPipe) -> int:
     """Runs one of the child processes of `rota worker`, as with --processes.
 
     `prepare` is called first, in this process and in each process that it starts for `isolate="process"`.
@@ -183,8 +183,8 @@ def work(prepare: Callable[[], None], settings: Settings, parent: ParentLink) ->
     return run_worker(settings, load(settings), prepare, parent)
 
 
-def start_member(*needed: str, **options: Any) -> Settings:
-    """Reads the settings of a member and prepares its process. Warnings about the settings wait until logging is set up."""
+def start_node(*needed: str, **options: Any) -> Settings:
+    """Reads the settings of a node and prepares its process. Warnings about the settings wait until logging is set up."""
     warnings: list[str] = []
     user_warnings.outlet.set(warnings.append)
     settings = common.settings(*needed, **options)
@@ -195,9 +195,9 @@ def start_member(*needed: str, **options: Any) -> Settings:
 
 
 def prepare_process(log_level: str, *, as_json: bool) -> None:
-    """Prepares a process of a member: hides its environment from other processes, and sets up logging."""
+    """Prepares a process of a node: hides its environment from other processes, and sets up logging."""
     hide_environment()
-    logs.configure_member(log_level, as_json=as_json)
+    logs.configure_node(log_level, as_json=as_json)
     user_warnings.outlet.set(user_warnings.log_once)
 
 

@@ -13,8 +13,8 @@ from rota.cli.render import output
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
 lazy from rota.cli import logs
-lazy from rota.sched.member.lifecycle import stop_on_signals
-lazy from rota.sched.member.settings import Settings
+lazy from rota.sched.node.lifecycle import stop_on_signals
+lazy from rota.sched.node.settings import Settings
 
 
 @command(

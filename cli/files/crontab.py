@@ -196,7 +196,7 @@ def _unquoted(text: str) -> str:
 
 
 # Lines that parse, but probably mean something else. Everything after the fifth field is the command. So a sixth field or a user's
-# name becomes the start of a command that fails each night. These functions raise UsageError if a line is surely wrong, and yield
+# name becomes the start of a command that fails each night. These functions raise UsageError if a line is certainly wrong, and yield
 # advice if it may be.
 
 _VALUE = r"(?:[*?]|\d+l?|l\d|sun|mon|tue|wed|thu|fri|sat)"

@@ -311,7 +311,7 @@ def _submit(client: Client, batch: Batch, *, dry: bool) -> list[JobRef | Refused
         txn = submit_jobs(client.store, [job._replace(repeats=True) for job in jobs], repeated=repeated)
         return replace(txn, dry=True, single=False) if dry else txn
 
-    plan = plans.surely(partial(attempt, [job for _, job in batch]), "run the same command again")
+    plan = plans.retry_in_doubt(partial(attempt, [job for _, job in batch]), "run the same command again")
     return client._do(plan)  # noqa: SLF001 - `submit_many` would stop at the first conflict, without its position
 
 

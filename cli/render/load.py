@@ -8,7 +8,7 @@ from rota.cli.render import output
 from rota.sched.base.durations import count_text, duration_text
 from rota.sched.base.errors import UsageError
 from rota.sched.store.common.calendars import read_calendars
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 from rota.sched.timing.calendars import Calendar, is_code, unknown
 from rota.sched.timing.load import MINUTES, Load, Planned, load
 from rota.sched.timing.schedule import Schedule
@@ -19,7 +19,7 @@ type Calendars = Mapping[str, Calendar]
 
 
 @transaction(reads=True)
-def calendars_of(store: Store, rows: Iterable[Row]) -> Steps[Calendars]:
+def calendars_of(store: Store, rows: Iterable[Row]) -> Queries[Calendars]:
     """Reads the stored calendars that the schedules in these rows name."""
     names = (row["schedule"].get("calendar") for row in rows if isinstance(row["schedule"], dict))
     return (yield from read_calendars(store, {name for name in names if isinstance(name, str) and not is_code(name)}))

@@ -1,6 +1,6 @@
 """Formats the status for `rota status` and `rota top`.
 
-The lines fit into 80 columns, and use up to WIDTH if there is room. A *member* is a scheduler or worker process. An
+The lines fit into 80 columns, and use up to WIDTH if there is room. A *node* is a scheduler or worker process. An
 order key, whose jobs run one at a time, is *stuck* if its first job keeps the later ones waiting.
 """
 
@@ -29,7 +29,7 @@ CLOSED = 10
 WIDTH = 98
 """The largest width that is used."""
 LEAST = 71
-"""The width that the table of members needs. A narrower terminal wraps or cuts the lines."""
+"""The width that the table of nodes needs. A narrower terminal wraps or cuts the lines."""
 LEGEND = """
 lag      the median and 99th percentile of the wait for a scheduler (schedule),
          of the wait for a worker (queue), and of the duration of attempts (run)
@@ -41,7 +41,7 @@ FULL AT  the number of waiting runs at which further jobs stay in the store"""
 
 
 class Rates:
-    """Computes the ended attempts per second of each member, from the counters in its last two heartbeats."""
+    """Computes the ended attempts per second of each node, from the counters in its last two heartbeats."""
 
     def __init__(self) -> None:
         self._beats: dict[int, tuple[float, Mapping[str, int]]] = {}
@@ -50,19 +50,19 @@ class Rates:
     def add(self, view: StatusView) -> None:
         now = datetime.fromisoformat(view.now).timestamp()
         before, self._beats = self._beats, {m["id"]: (now - m["beat_s"], m["ended"]) for m in view.members}
-        self._rates = {member: self._rates.get(member, {}) for member in self._beats}
-        for member in self._beats.keys() & before.keys():
-            (began, first), (at, last) = before[member], self._beats[member]
+        self._rates = {node: self._rates.get(node, {}) for node in self._beats}
+        for node in self._beats.keys() & before.keys():
+            (began, first), (at, last) = before[node], self._beats[node]
             if at - began < 0.2:
-                self._beats[member] = before[member]  # still the same heartbeat
+                self._beats[node] = before[node]  # still the same heartbeat
             elif any(last.get(kind, 0) < n for kind, n in first.items()):
-                self._rates[member] = {}  # the counters were reset, because a new day has begun
+                self._rates[node] = {}  # the counters were reset, because a new day has begun
             else:
-                self._rates[member] = {kind: (n - first.get(kind, 0)) / (at - began) for kind, n in last.items()}
+                self._rates[node] = {kind: (n - first.get(kind, 0)) / (at - began) for kind, n in last.items()}
 
-    def of(self, member: int) -> dict[str, float]:
-        """Returns the rates of a member. They are empty until it has sent two heartbeats."""
-        return self._rates.get(member, {})
+    def of(self, node: int) -> dict[str, float]:
+        """Returns the rates of a node. They are empty until it has sent two heartbeats."""
+        return self._rates.get(node, {})
 
     def total(self) -> dict[str, float]:
         kinds = {kind for rates in self._rates.values() for kind in rates}
@@ -79,13 +79,13 @@ def picture(view: StatusView, rates: Rates | None = None, width: int = WIDTH, he
         why = [line for each in why[:2] for line in wrapped(each, min(width, WIDTH) - 2)]
     width = max(LEAST, min(width, WIDTH))
     top = [_head(view), *(Text(line, "red") for line in why), *_totals(view, rates), *_troubles(view, width)]
-    members, queues = _members(view, rates, width), [*_queues(view, width), *_limits(view, width)]
+    nodes, queues = _nodes(view, rates, width), [*_queues(view, width), *_limits(view, width)]
     if height:
         room = max(4, height - len(top) - 2)
         share = max(room // 2, room - len(queues))
-        members = _first_lines(members, share, "processes")
-        queues = _first_lines(queues, room - len(members), "queues")
-    return [*top, Text(), *members, Text(), *queues]
+        nodes = _first_lines(nodes, share, "processes")
+        queues = _first_lines(queues, room - len(nodes), "queues")
+    return [*top, Text(), *nodes, Text(), *queues]
 
 
 def _head(view: StatusView) -> Text:
@@ -162,7 +162,7 @@ def _troubles(view: StatusView, width: int) -> Iterable[Text]:
         yield Text(cut(f"late    {day['day']} since {day['since'][:16]}: {why}", width), "red")
 
 
-def _members(view: StatusView, rates: Rates | None, width: int) -> list[Text]:
+def _nodes(view: StatusView, rates: Rates | None, width: int) -> list[Text]:
     host = width - 67
     form = f"{{:>6}} {{:9}} {{:{host}}} {{:>7}} {{:>5}} {{:>7}} {{:>8}} {{:>7}} {{:>10}}"
     lines = [Text(form.format("ID", "KIND", "HOST", "PID", "SHARE", "RUNNING", "TODAY", "RATE", "HEARTBEAT"), "bold")]

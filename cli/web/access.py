@@ -21,7 +21,7 @@ from urllib.parse import quote, urlsplit
 from rota.cli.web.inputs import local_address, read_form
 from rota.cli.web.logins import Logins, login_page
 from rota.sched.base.errors import UsageError
-from rota.sched.member.settings import Settings, path_prefix
+from rota.sched.node.settings import Settings, path_prefix
 from starlette.concurrency import run_in_threadpool
 from starlette.datastructures import Headers, MutableHeaders
 from starlette.requests import HTTPConnection, Request

@@ -11,10 +11,10 @@ from rota.cli.web.formats import of_jobs, of_members
 from rota.sched.base.errors import NotFound, NotMigrated, UsageError
 from rota.sched.base.ids import check_target, short
 from rota.sched.client.lists import check_state, full_id
-from rota.sched.model.needs import ADDED, MEMBER_STATES, OPEN, BatchMember
+from rota.sched.model.needs import ADDED, NODE_STATES, OPEN, BatchMember
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs import waiters
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 lazy from rota.cli.web.connections import Desk, Reader
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.views import JobView, Row
@@ -24,7 +24,7 @@ SHOWN = 50
 CHILDREN = 200
 """Once the page of a job has this many children, it only links to those of further calls."""
 _FAILED = ("dead", "expired", "cancelled", "discarded")
-_ORDER = [*(state for state in MEMBER_STATES if state not in OPEN), *reversed(OPEN)]
+_ORDER = [*(state for state in NODE_STATES if state not in OPEN), *reversed(OPEN)]
 
 
 class Page(NamedTuple):
@@ -83,7 +83,7 @@ async def members(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
     page. With `call`, the members are the children of that call of the job.
     """
     client, state, after = desk.client, query.get("state") or None, query.get("after", "")
-    check_state(state, MEMBER_STATES)
+    check_state(state, NODE_STATES)
     if state and after and not (after.isdecimal() and len(after) < 10):
         raise _no_member(after)
     start = int(after) if state and after else 0
@@ -102,7 +102,7 @@ async def members(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
 
 
 @transaction(reads=True)
-def _count(store: Store, target: str, named: int, call: str = "") -> Steps[tuple[str, waiters.Counted, Row]]:
+def _count(store: Store, target: str, named: int, call: str = "") -> Queries[tuple[str, waiters.Counted, Row]]:
     check_target(target)
     job = yield from find_job(store, target)
     if call and call not in {each.id for each in (yield from store.calls_of([job]))}:
@@ -135,13 +135,13 @@ def _no_member(after: str) -> UsageError:
 
 async def _all(client: Reader, job: str, after: str) -> Page:
     """Returns the page that follows the member `after`: `PLACE:ID`, its position in the list and its job id."""
-    start: waiters.Place = (job, *waiters.START[1:])
+    start: waiters.EdgeKey = (job, *waiters.START[1:])
     if after:
         place, _, member = after.partition(":")
         if not (place.isdecimal() and len(place) <= 10 and int(place) <= ADDED and (last := full_id(member))):
             raise _no_member(after)
         start = job, int(place), last
-    read = transaction(pinned=True, reads=True)(client.store.member_rows)
+    read = transaction(use_indexes=True, reads=True)(client.store.member_rows)
     rows = await client.run(read(start, SHOWN + 1, results=False))
     following = "{}:{}".format(*rows[SHOWN - 1]) if len(rows) > SHOWN else ""
     return Page([BatchMember.stored(*row[1:]) for row in rows[:SHOWN]], following)

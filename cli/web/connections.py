@@ -18,7 +18,7 @@ from rota.sched.client.client import AsyncClient
 from rota.sched.client.explain import examining
 from rota.sched.client.redrive import judging
 from rota.sched.model.backfill import Backfill, Backfilled
-from rota.sched.model.streams import Place
+from rota.sched.model.streams import StreamPosition
 from rota.sched.store.common.find_job import job_by_prefix
 from rota.sched.store.transaction import transaction
 from rota.sched.store.views import Filter, JobView, Row, RowKind
@@ -92,7 +92,7 @@ class Reader(AsyncClient):
     @request
     def latest_values(self, run: Mapping[str, Any], most: int) -> Plan[tuple[list[Any], bool]]:
         """The values at the last `most` offsets of a run's stream, and whether there may be earlier ones."""
-        place = Place(run["job_id"], run["scheduled_for"], 0)
+        place = StreamPosition(run["job_id"], run["scheduled_for"], 0)
         (page,) = yield self.store.stream_pages([place], 0)
         if page.last > 0:
             (page,) = yield self.store.stream_pages([place._replace(after=page.last - most)], most)

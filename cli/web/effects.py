@@ -16,7 +16,7 @@ from rota.sched.model.step_redrives import repeated
 from rota.sched.store.common.children import rows_of
 from rota.sched.store.common.dead_children import callers_above
 from rota.sched.store.common.redrive_rules import with_refusals
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 lazy from rota.cli.web.connections import Desk, Query
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.status import StatusView
@@ -52,7 +52,7 @@ async def effects(desk: Desk, query: Query, view: JobView, row: Row) -> dict[str
 
 
 @transaction(reads=True)
-def dead_parents(store: Store, ids: Collection[str]) -> Steps[dict[str, str]]:
+def dead_parents(store: Store, ids: Collection[str]) -> Queries[dict[str, str]]:
     """The handlers of the dead runs that wait for these jobs at any depth, by job id."""
     above = {run for runs in (yield from callers_above(store, ids)).values() for run in runs}
     rows = yield from rows_of(store, "dead", sorted({run.job_id for run in above}))
@@ -93,7 +93,7 @@ def _of_family(view: JobView, do: str) -> Iterator[str]:
 
 
 @transaction(reads=True)
-def _from_step(store: Store, run: Row, name: str) -> Steps[list[str]]:
+def _from_step(store: Store, run: Row, name: str) -> Queries[list[str]]:
     """Says which steps and children a redrive from a step repeats. Raises UsageError if the run has no such step."""
     rows = yield from store.steps_of(RunKey(run["job_id"], run["scheduled_for"]))
     if not (names := {*repeated(rows, name)}):

@@ -1,6 +1,6 @@
 """The metrics of the whole system, which `rota web` serves for Prometheus.
 
-Schedulers and workers serve their own (`rota.sched.member.monitor`).
+Schedulers and workers serve their own (`rota.sched.node.monitor`).
 """
 
 from collections import Counter
@@ -27,8 +27,8 @@ class Collector:
     def collect(self) -> Iterator[GaugeMetricFamily]:
         view = self.view
         jobs = {each: view.jobs[each] for each in ("scheduled", "due", "paused")}
-        kinds = [member["kind"] for member in view.members if member["state"] == "live"]
-        members = {kind: kinds.count(kind) for kind in ("scheduler", "worker")}
+        kinds = [node["kind"] for node in view.members if node["state"] == "live"]
+        nodes = {kind: kinds.count(kind) for kind in ("scheduler", "worker")}
         overdue = reversed(view.overdue)  # of the tenants that share a name, the longest delay counts
         late = {each["name"] or each["job_id"]: seconds_between(each["overdue_at"], view.now) for each in overdue}
         queues = sorted(view.queues, key=lambda queue: queue["backlog"], reverse=True)[:NAMES]
@@ -42,7 +42,7 @@ class Collector:
         yield GaugeMetricFamily("rota_parked_messages", "Messages that Rota could not use", view.parked)
         yield GaugeMetricFamily("rota_oldest_due_seconds", "Delay of the oldest due job", view.lag["oldest_due_s"])
         yield _gauges("rota_degraded", "Problems (see rota status)", "problem", dict.fromkeys(view.degraded, 1))
-        yield _gauges("rota_members", "Live schedulers and workers", "kind", members)
+        yield _gauges("rota_members", "Live schedulers and workers", "kind", nodes)
         yield _gauges("rota_schedule_overdue_seconds", "Time since a schedule became overdue", "schedule", late)
         late_runs = Counter(each["handler"] for each in view.late if not each["ended"])
         yield _gauges("rota_late_runs", "Late runs that have not ended, or are dead", "handler", late_runs)

@@ -35,7 +35,7 @@ from rota.cli.web.inputs import local_address, read_form
 from rota.cli.web.metrics import exposition
 from rota.cli.web.refusals import in_form_words
 from rota.cli.web.screens import SCREENS
-from rota.cli.web.works import PATIENCE, Work, Works
+from rota.cli.web.started_commands import PATIENCE, StartedCommand, StartedCommands
 from rota.sched import watchdog
 from rota.sched.base.errors import NotFound, Refused, RotaError, Unreachable, UsageError
 from rota.sched.base.stalls import SILENT
@@ -47,7 +47,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
-lazy from rota.sched.member.settings import Settings
+lazy from rota.sched.node.settings import Settings
 
 FILES = Path(__file__).parent
 DRAIN_SECONDS = 3
@@ -93,7 +93,7 @@ def console(settings: Settings, access: Access) -> Starlette:
         lifespan=lifespan,
     )
     app.add_middleware(Prefix, prefix=settings.web_prefix, paths={getattr(each, "path", "") for each in app.routes})
-    app.state.desk, app.state.works = Desk(store), Works(settings.store)
+    app.state.desk, app.state.works = Desk(store), StartedCommands(settings.store)
     return app
 
 
@@ -212,8 +212,8 @@ async def _question(request: Request, context: dict[str, Any], back: str, status
     return await _render(request, "ask.html", status, **page, **context)
 
 
-def _known(request: Request, token: str) -> Work:
-    work: Work | None = request.app.state.works.get(token)
+def _known(request: Request, token: str) -> StartedCommand:
+    work: StartedCommand | None = request.app.state.works.get(token)
     if work is None:
         raise NotFound("the console no longer has this command's output: check the job or queue for its effect")
     return work

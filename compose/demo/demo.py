@@ -23,7 +23,7 @@ import psycopg
 from accounts import Accounts, Acknowledged
 from app import prepare
 from demo_load import by_amqp, by_api, by_cli, schedules, slow, slow_plain
-from members import Members
+from nodes import Nodes
 from progress import Progress
 from servers import signals
 from servers.databases import create_database, drop_database
@@ -46,7 +46,7 @@ class Demo:
     def __init__(self, store: str, broker: str, progress: Progress) -> None:
         self.store = store
         self.broker = broker
-        self.members = Members(store, broker, LOGS)
+        self.nodes = Nodes(store, broker, LOGS)
         self.acks = Acknowledged()
         self.accounts = Accounts(self.acks, self.rows)
         self.progress = progress
@@ -60,10 +60,10 @@ class Demo:
         amqp = self.broker != "store"
         servers = "Postgres and RabbitMQ" if amqp else "Postgres alone"
         self.log(f"starting two schedulers and two workers on {servers} (lease 4 s, heartbeat 1 s)")
-        self.members.rota("migrate")
+        self.nodes.rota("migrate")
         prepare(self.store)
         for kind in ("scheduler", "worker", "scheduler", "worker"):
-            self.members.start(kind)
+            self.nodes.start(kind)
         self.until(lambda: self.value("select count(*) from rota.handler") > 0, 30, "a worker to start")
         self.until(
             lambda: self.value("select count(*) from rota.member where kind = 'scheduler' and state = 'live'") > 0,
@@ -74,7 +74,7 @@ class Demo:
         schedules(self.store, self.acks)
         threads = [
             self.thread(by_api, self.store, self.acks),
-            self.thread(by_cli, self.members, self.acks),
+            self.thread(by_cli, self.nodes, self.acks),
             *([self.thread(by_amqp, self.broker, self.acks)] if amqp else []),
             self.thread(self.faults),
         ]
@@ -104,7 +104,7 @@ class Demo:
         time.sleep(4)
         slow_plain(self.store, self.acks, 8, 2.0)
         slow(self.store, self.acks, "kill", 8, 2.0)
-        pid = self.members.of("worker")[0].pid
+        pid = self.nodes.of("worker")[0].pid
         written = (
             "select count(*) from demo_plain p join rota.run r on r.job_id = p.job "
             "join rota.member m on m.id = r.owner where m.pid = %s"
@@ -112,7 +112,7 @@ class Demo:
         self.until(lambda: self.value(written, pid) > 0, 10, f"worker {pid} to write plain effects", fatal=False)
         self.until(lambda: self.running(pid) > 0, 20, f"runs on worker {pid}")
         count = self.running(pid)
-        self.members.replace(self.members.of("worker")[0])
+        self.nodes.replace(self.nodes.of("worker")[0])
         self.log(f"killed worker {pid} with {count} runs in flight, started another")
         time.sleep(3)
         self.until(
@@ -121,8 +121,8 @@ class Demo:
             "waiting runs",
             fatal=False,
         )
-        dead = self.members.of("scheduler")[0]
-        self.members.replace(dead)
+        dead = self.nodes.of("scheduler")[0]
+        self.nodes.replace(dead)
         self.log(f"killed scheduler {dead.pid}, started another")
         for attempt in range(ZOMBIE_TRIES):
             self.zombie(f"zombie-{attempt}")
@@ -141,12 +141,12 @@ class Demo:
                 "select r.job_id from rota.run r join rota.member m on m.id = r.owner "
                 "where r.job_id = any(%s::uuid[]) and m.pid = %s"
             )
-            for worker in self.members.of("worker"):
+            for worker in self.nodes.of("worker"):
                 owned_by[worker.pid] = [job for (job,) in self.rows(owned, ids, worker.pid)]
             return any(owned_by.values())
 
         self.until(found, 20, "slow runs on a worker")
-        worker = max(self.members.of("worker"), key=lambda w: len(owned_by[w.pid]))
+        worker = max(self.nodes.of("worker"), key=lambda w: len(owned_by[w.pid]))
         jobs = owned_by[worker.pid]
         worker.freeze()
         self.log(f"froze worker {worker.pid} during {len(jobs)} transactions")
@@ -172,18 +172,18 @@ class Demo:
                 "the broken jobs to die",
                 fatal=False,
             )
-        for line in self.members.rota("dead", "--json", "--limit", "1000").splitlines():
+        for line in self.nodes.rota("dead", "--json", "--limit", "1000").splitlines():
             run = json.loads(line)
             self.accounts.died += 1
             args = json.dumps({**run["args"], "fixed": True})
-            self.members.rota("redrive", f"{run['job_id']}@{run['scheduled_for']}", "--args", args)
+            self.nodes.rota("redrive", f"{run['job_id']}@{run['scheduled_for']}", "--args", args)
             self.accounts.redriven += 1
             self.show()
         self.log(f"redrove {self.accounts.redriven} dead runs with a fixed argument")
 
     def stop_schedules(self) -> None:
         """Cancel the schedules, so that the demo can wait for the last run."""
-        self.members.rota("cancel", *self.acks.schedules.values(), check=False)
+        self.nodes.rota("cancel", *self.acks.schedules.values(), check=False)
 
     # Results.
 
@@ -195,8 +195,8 @@ class Demo:
         return {**self.accounts.figures(), "stale_attempts": self.stale}
 
     def close(self, seconds: float) -> dict[int, int]:
-        """Stop the members within `seconds` and return their exit codes by process id."""
-        codes = self.members.stop(seconds)
+        """Stop the nodes within `seconds` and return their exit codes by process id."""
+        codes = self.nodes.stop(seconds)
         self.db.close()
         return codes
 
@@ -238,7 +238,7 @@ class Demo:
 
 
 def main() -> int:
-    """Run the demo on a new database and vhost. Stop all members and remove both at the end, also after a signal."""
+    """Run the demo on a new database and vhost. Stop all nodes and remove both at the end, also after a signal."""
     server, broker = os.environ["ROTA_TEST_STORE"], os.environ["ROTA_TEST_BROKER"]
     management = None if broker == "store" else Management(broker, os.environ.get("ROTA_TEST_BROKER_MANAGEMENT", ""))
     name = f"rota_demo_{os.getpid()}_{secrets.token_hex(3)}"

@@ -37,7 +37,7 @@ BATCH = 20
 """Jobs in each submit. There are two a second."""
 PATIENCE = 180.0
 """Seconds to wait for the remaining jobs after the last fault."""
-MEMBER = {"ROTA_LEASE": "4", "ROTA_BEAT": "1"}
+NODE = {"ROTA_LEASE": "4", "ROTA_BEAT": "1"}
 """A short lease, so that a frozen process loses its runs within the demo."""
 TWICE = "select count(*) from (select 1 from demo_effect group by job, tick having count(*) > 1) x"
 DONE = "select count(distinct key) from demo_effect where key not like 'every-%'"
@@ -65,7 +65,7 @@ class Embedded:
         self.process = self._start()
 
     def _start(self) -> subprocess.Popen[bytes]:
-        env = {**os.environ, **MEMBER}
+        env = {**os.environ, **NODE}
         for name in ("ROTA_STORE", "ROTA_BROKER", "ROTA_APP"):
             env.pop(name, None)
         with (self.folder / "dev.log").open("ab") as log:
@@ -101,7 +101,7 @@ class Embedded:
         return time.monotonic() < end
 
     def _wait_for_start(self) -> None:
-        """Wait until the current process is a member. From then on, it stops cleanly on SIGTERM."""
+        """Wait until the current process is a node. From then on, it stops cleanly on SIGTERM."""
         while not self.value(f"select count(*) from rota_member where pid = {self.process.pid}"):
             if self.process.poll() is not None:
                 raise SystemExit(f"`rota dev` has ended: {(self.folder / 'dev.log').read_text()[-2000:]}")
@@ -142,18 +142,18 @@ class Embedded:
         """Submit jobs that succeed, that fail at first, that take a while, and that run later, and one schedule."""
         end = time.monotonic() + seconds
         with Client.open(self.store) as client:
-            self._surely(lambda: client.submit(effect.call(key="every-2"), every(2), name="every-2"))
+            self._retry_in_doubt(lambda: client.submit(effect.call(key="every-2"), every(2), name="every-2"))
             while time.monotonic() < end:
                 for n in range(self.submitted, self.submitted + BATCH):
                     handler = written_effect if n % 4 < 2 else effect
                     call = handler.call(key=f"job-{n}", fails=int(n % 10 == 0), hold=0.5 if n % 7 == 0 else 0.0)
-                    self._surely(partial(client.submit, call, after(n % 3), key=f"job-{n}"))
+                    self._retry_in_doubt(partial(client.submit, call, after(n % 3), key=f"job-{n}"))
                 self.submitted += BATCH
                 time.sleep(0.5)
-            self._surely(lambda: client.cancel("every-2"))
+            self._retry_in_doubt(lambda: client.cancel("every-2"))
 
     @staticmethod
-    def _surely(request: Callable[[], object]) -> None:
+    def _retry_in_doubt(request: Callable[[], object]) -> None:
         """Repeat a request until it is answered. The keys prevent a second job."""
         while True:
             with suppress(Unreachable):

@@ -1,4 +1,4 @@
-"""Give the members of compose.yaml the rights of docs/guides/permissions.md.
+"""Give the nodes of compose.yaml the rights of docs/guides/permissions.md.
 
 rights.py create    as the administrator: create the Postgres roles and the RabbitMQ user
 rights.py grant     as the owner, after each `rota migrate`: run the grants of the workers

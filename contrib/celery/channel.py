@@ -123,13 +123,13 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
             cancels.revoke(str(task_id), terminate=bool(body["arguments"].get("terminate")))
 
     def _post(self, message: dict[str, Any], exchange: str, key: str) -> int:
-        letter, kind = {**message, "properties": {**message["properties"]}}, self.typeof(exchange)
-        self._inplace_augment_message(letter, exchange, key)
+        posted, kind = {**message, "properties": {**message["properties"]}}, self.typeof(exchange)
+        self._inplace_augment_message(posted, exchange, key)
 
         def fits(bound: str) -> bool:
             return bool(kind.lookup([kind.prepare_bind("any", exchange, bound, None)], exchange, key, None))
 
-        return mailboxes.post(letter, exchange, fits if exchange else key)
+        return mailboxes.post(posted, exchange, fits if exchange else key)
 
     def _put(self, queue: str, message: dict[str, Any], **_: Any) -> None:
         mailboxes.post(message, "", queue)

@@ -25,8 +25,8 @@ from rota.contrib.celery.feeder import Feeder
 from rota.contrib.celery.transport import LOOK_SECONDS
 from rota.sched.base.errors import Unreachable
 from rota.sched.base.weights import parse_queues
-from rota.sched.member.lifecycle import EXIT_SECONDS, Backoff
-from rota.sched.member.settings import Settings
+from rota.sched.node.lifecycle import EXIT_SECONDS, Backoff
+from rota.sched.node.settings import Settings
 from rota.workers.hosted import host, pool_logs
 from rota.workers.hosted.line import Order, Spec
 

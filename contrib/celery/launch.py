@@ -14,8 +14,8 @@ from rota.contrib.celery.routes import TRANSPORT
 from rota.sched.apps.several_apps import queues_of
 from rota.sched.base.weights import parse_queues
 from rota.sched.client import default
-from rota.sched.member.lifecycle import LAST_ACTS, end_after, end_at_once
 from rota.sched.model.hosted_tasks import name_of
+from rota.sched.node.lifecycle import LAST_ACTS, end_after, end_at_once
 from rota.workers.concurrency.programs import kill, stop_programs
 lazy from rota.sched.apps.app import App
 lazy from rota.workers.hosted.host import Start

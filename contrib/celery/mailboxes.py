@@ -14,7 +14,7 @@ from kombu.utils import json as kombu_json
 from rota.contrib.celery.store_calls import quickly
 from rota.sched.base.chance import CHANCE
 
-LEASE_SECONDS, LETTER_SECONDS, RESULT_SECONDS = 60.0, 300.0, 86_400.0
+LEASE_SECONDS, MESSAGE_SECONDS, RESULT_SECONDS = 60.0, 300.0, 86_400.0
 """A mailbox's shortest lease, the lifetime of a message, and the lifetime of an `rpc://` result and its mailbox."""
 
 
@@ -58,15 +58,15 @@ class Mailboxes(dict[str, _Box]):
             quickly(lambda store: store.drop_mailbox(box.name))
 
     def count(self, queue: str) -> int:
-        return int(quickly(lambda store: store.count_letters(self[queue].name)))
+        return int(quickly(lambda store: store.count_messages(self[queue].name)))
 
     def take(self, queues: Iterable[str], most: int) -> list[tuple[str, Any]]:
         """Removes and returns the oldest messages of these queues, each with its queue. Also renews the leases."""
         names = {self[queue].name: queue for queue in queues if queue in self}
         for queue in names.values():
             self[queue].keep()
-        letters = quickly(lambda store: store.take_letters(list(names), most)) if names else []
-        return [(names[name], kombu_json.loads(body)) for name, body in letters]
+        messages = quickly(lambda store: store.take_messages(list(names), most)) if names else []
+        return [(names[name], kombu_json.loads(body)) for name, body in messages]
 
 
 def post(message: Mapping[str, Any], exchange: str, fits: Callable[[str], bool] | str) -> int:
@@ -74,5 +74,5 @@ def post(message: Mapping[str, Any], exchange: str, fits: Callable[[str], bool] 
 
     fits: a test for the routing key of a binding or, without an exchange, the name of the mailbox.
     """
-    body, seconds = kombu_json.dumps(message), LETTER_SECONDS if exchange else RESULT_SECONDS
+    body, seconds = kombu_json.dumps(message), MESSAGE_SECONDS if exchange else RESULT_SECONDS
     return int(quickly(lambda store: store.post(exchange, fits, body, seconds)))

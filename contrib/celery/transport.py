@@ -74,14 +74,14 @@ class Transport(virtual.Transport):  # type: ignore[misc]
                     log.warning("Rota %s: %s", what, error)
                 self._warned, self._away_until = True, time.monotonic() + PAUSE_SECONDS
 
-    def _letters(self, most: int) -> list[tuple[str, Any]]:
+    def _take_messages(self, most: int) -> list[tuple[str, Any]]:
         """Takes messages from a worker's mailboxes.
 
         It suppresses errors of the store, which would end remote control.
         """
-        letters: list[tuple[str, Any]] = []
-        self.tolerantly("cannot read control commands", lambda: letters.extend(self.boxes.take(self._callbacks, most)))
-        return letters
+        messages: list[tuple[str, Any]] = []
+        self.tolerantly("cannot read control commands", lambda: messages.extend(self.boxes.take(self._callbacks, most)))
+        return messages
 
     def look(self, *, after: float | None = None) -> bool:
         """Delivers the messages in a worker's mailboxes, and returns whether there were any.
@@ -91,10 +91,10 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         if self._looked > (time.monotonic() - LOOK_SECONDS / 2 if after is None else after):
             return False
         self._looked = time.monotonic()
-        for queue, message in (letters := self._letters(500)):
+        for queue, message in (messages := self._take_messages(500)):
             if queue in self._callbacks:
                 self._deliver(message, queue)
-        return bool(letters)
+        return bool(messages)
 
     def drain_events(self, connection: Any, timeout: float | None = None) -> None:  # noqa: ARG002 - as in kombu
         """Waits for one message. A worker without an event loop waits here, too."""
@@ -103,11 +103,11 @@ class Transport(virtual.Transport):  # type: ignore[misc]
             return
         end, pause = time.monotonic() + (math.inf if timeout is None else timeout), 0.01
         obeys = any(queue.endswith(".pidbox") and ".reply." not in queue for queue in self._callbacks)
-        while not (letters := self._letters(1) if obeys else self.boxes.take(self._callbacks, 1)):
+        while not (messages := self._take_messages(1) if obeys else self.boxes.take(self._callbacks, 1)):
             if (left := end - time.monotonic()) <= 0:
                 raise TimeoutError("timed out")
             time.sleep(min(left, pause := min(LOOK_SECONDS, 1.3 * pause)))
-        self._deliver(letters[0][1], letters[0][0])
+        self._deliver(messages[0][1], messages[0][0])
 
     def register_with_event_loop(self, connection: Any, loop: Any) -> None:
         """Does nothing, because the intake registers itself with the event loop."""

@@ -12,7 +12,7 @@ from rota.sched.client import plans
 from rota.sched.client.client import Client
 from rota.sched.client.default import Clients
 from rota.sched.store import open_store
-from rota.sched.store.shared_links import SharedLink, ThreadedLink
+from rota.sched.store.shared_connections import SharedConnection, ThreadedConnection
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Transaction
 
@@ -42,7 +42,7 @@ class _JoiningClient(Client):
     )
 
 
-class _InTests(SharedLink):
+class _InTests(SharedConnection):
     """Runs a client's requests on Django's connection during tests.
 
     A TestCase then rolls them back, and no open connection prevents dropping the test database.
@@ -63,11 +63,11 @@ class _InTests(SharedLink):
             return super().run(txn)
 
 
-class InOrmThread(ThreadedLink):
+class InOrmThread(ThreadedConnection):
     """Runs the requests of an async client in the thread of the ORM's async methods."""
 
     async def run[T](self, txn: Transaction[T]) -> T:
-        return await sync_to_async(self._link.run)(txn)
+        return await sync_to_async(self._connection.run)(txn)
 
 
 def of_store(own: str | None) -> Clients:
@@ -82,7 +82,7 @@ def _open(url: str, alias: str | None, *, for_tests: bool) -> Clients:
     (client := _JoiningClient(open_store(url))).alias = alias
     clients = Clients.of(client)
     if alias and for_tests:
-        link = _InTests(client.store, alias)
-        clients.blocking._link, clients.awaited._link = link, InOrmThread(link)  # noqa: SLF001 - its own clients
+        connection = _InTests(client.store, alias)
+        clients.blocking._connection, clients.awaited._connection = connection, InOrmThread(connection)  # noqa: SLF001 - its own clients
         clients.blocking._commits = clients.awaited._commits = None  # noqa: SLF001 - each thread has its own transaction
     return clients

@@ -12,7 +12,7 @@ from django.conf import settings
 from django.db import DEFAULT_DB_ALIAS, connections
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 
 OWN = ("DATABASE", "MODULES")
 """The keys of `ROTA` that have no environment variable."""
@@ -124,7 +124,7 @@ def store_url(alias: str | None) -> str:
 
 
 def alias_of_own(store: str) -> str | None:
-    """The alias of the database that an `App` names as its store. None if Django does not surely have that database."""
+    """The alias of the database that an `App` names as its store. None if Django does not certainly have that database."""
     if (named := named_store()) is not None and _place(named) == _place(store):
         return store_alias()
     with suppress(UsageError):
@@ -137,7 +137,7 @@ def is_file_of(alias: str, store: str) -> bool:
     return _place(store) == _place(_url("sqlite", connections[alias].settings_dict) or "")
 
 
-class _Place(NamedTuple):
+class _Database(NamedTuple):
     database: tuple[str, str]
     server: tuple[str, str] = ("", "")
 
@@ -158,11 +158,11 @@ def _alias_of(store: str) -> str | None:
     return None
 
 
-def _place(url: str) -> _Place:
+def _place(url: str) -> _Database:
     """Returns the database and the server that a URL points to, ignoring the user and the driver."""
     kind = url.partition("://")[0].partition("+")[0]
     if kind == "sqlite":
-        return _Place((kind, str(Path(url.partition(":///")[2].partition("?")[0]).resolve())))
+        return _Database((kind, str(Path(url.partition(":///")[2].partition("?")[0]).resolve())))
     try:
         parts = urlsplit(url)
         query = dict(parse_qsl(parts.query))
@@ -171,7 +171,7 @@ def _place(url: str) -> _Place:
         host, port = url, ""
     local = host in {"", "localhost", "127.0.0.1", "::1"} or host.startswith("/")
     name = unquote(url.partition("://")[2].partition("?")[0].partition("/")[2])
-    return _Place(("postgresql" if kind == "postgres" else kind, name), ("" if local else host.lower(), port))
+    return _Database(("postgresql" if kind == "postgres" else kind, name), ("" if local else host.lower(), port))
 
 
 def _url(vendor: str, database: Mapping[str, Any]) -> str | None:

@@ -30,7 +30,7 @@ from rota.workers.concurrency.run_threads import SERVING, RunThread
 from rota.workers.execution.adapters import AdaptedRun
 from rota.workers.execution.context import RunContext
 lazy from rota.sched.model.attempts import End
-lazy from rota.sched.store.transaction import Transaction, Work
+lazy from rota.sched.store.transaction import SyncOrAsync, Transaction
 lazy from rota.sched.store.user_writes import Write
 lazy from rota.workers.attempts.attempt import Block
 lazy from rota.workers.commits.connection_pools import Pools
@@ -195,7 +195,7 @@ class DjangoTransaction(HandlerTransaction):
             self.database.run_on_commit = self._callbacks
             self.database.run_and_clear_commit_hooks()
 
-    def _begin(self) -> Work[None]:
+    def _begin(self) -> SyncOrAsync[None]:
         yield from self.pools.line.take_turn(self._attempt, self._connect_django, awaited=False)
         self._enter_block()
         self._connection = yield self.database.connection
@@ -320,7 +320,7 @@ class SandboxTransaction(DjangoTransaction):
             using = using or config.store_alias()
         super().__init__(ctx, using or DEFAULT_DB_ALIAS, checkpoint)
 
-    def _begin(self) -> Work[None]:
+    def _begin(self) -> SyncOrAsync[None]:
         yield from HandlerTransaction._begin(self)  # noqa: SLF001 - a base class
         self._enter_block()
 

@@ -161,10 +161,12 @@ def read[T](request: Callable[[Store], Transaction[T]]) -> T:
     if borrowed.in_event_loop() or (
         database.vendor == "sqlite" and not database.in_atomic_block and not borrowed.in_transaction(database)
     ):
-        with closing(client.store.link("client")) as link:  # an open connection would block dropping a test database
-            return link.run(request(client.store))
-    with borrowed.driver(alias, writes=False) as connection:
-        return client.store.run_on(connection, request(client.store))
+        with closing(
+            client.store.connection("client")
+        ) as connection:  # an open connection would block dropping a test database
+            return connection.run(request(client.store))
+    with borrowed.driver(alias, writes=False) as driver:
+        return client.store.run_on(driver, request(client.store))
 
 
 def now() -> datetime:

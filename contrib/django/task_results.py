@@ -17,7 +17,7 @@ from rota.sched.base.ids import name_of_path
 from rota.sched.handlers.context import current_run
 from rota.sched.model.job import Call
 from rota.sched.model.policy import MOST_URGENT
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 from rota.sched.store.views import Filter, Row, RowKind
 lazy from rota.sched.store.protocol import Store
 
@@ -87,14 +87,16 @@ def _time(text: str | None, earliest: str | None = None) -> datetime | None:
 
 
 @transaction(reads=True)
-def find(store: Store, job_id: str, kinds: tuple[RowKind, ...] = _KINDS, tick: str | None = None) -> Steps[Row | None]:
+def find(
+    store: Store, job_id: str, kinds: tuple[RowKind, ...] = _KINDS, tick: str | None = None
+) -> Queries[Row | None]:
     """Returns a job's row from the first table that has it: `job`, `run`, `dead` or `history`.
 
     Searches the tables in the order in which jobs move through them, and twice, because a retry or a redrive can move
     the job back meanwhile.
     """
     for kind in kinds * 2:
-        for row in (yield from store.find(kind, Filter(jobs=[job_id], tick=tick, limit=1)).steps()).rows:
+        for row in (yield from store.find(kind, Filter(jobs=[job_id], tick=tick, limit=1)).queries()).rows:
             return _decoded(row)
     return None
 

@@ -28,7 +28,7 @@ from rota.sched.base.replacements import replace
 from rota.sched.handlers.context import CURRENT
 from rota.sched.model.edits import Cancel, Update
 from rota.sched.store.sql import undo_log
-from rota.sched.store.transaction import Steps, Transaction
+from rota.sched.store.transaction import Queries, Transaction
 from rota.sched.store.user_writes import Write, WriteFailed
 lazy from rota.sched.apps.app import App
 lazy from rota.testing import Ran
@@ -68,7 +68,7 @@ class Sandbox(testing.Sandbox):
         super().__init__(app, start, limits=limits, eager=eager)
         self._own_client.run(undo_log.install())
         if eager:
-            self.async_client._link = InOrmThread(self.client._link)  # noqa: SLF001 - the sandbox's own clients
+            self.async_client._connection = InOrmThread(self.client._connection)  # noqa: SLF001 - the sandbox's own clients
             self._patches.callback(replace("django.db.transaction:Atomic.__exit__", self._leave_block))
         for owner, name, wrapper in (
             (self._store, "submit", self._record),
@@ -122,8 +122,8 @@ class Sandbox(testing.Sandbox):
         """
         return self._record(request, target, change) if isinstance(change, Update | Cancel) else request(target, change)
 
-    def _statements(self, steps: Callable[..., Steps[Any]], *args: Any, **options: Any) -> Steps[Any]:
-        return self._record(Transaction, "recorded", partial(steps, *args, **options), pinned=False).steps()
+    def _statements(self, queries: Callable[..., Queries[Any]], *args: Any, **options: Any) -> Queries[Any]:
+        return self._record(Transaction, "recorded", partial(queries, *args, **options), use_indexes=False).queries()
 
     def _save(self, save: Callable[[], str]) -> str:
         self._savepoints[name := save()] = len(self._uncommitted)

@@ -20,8 +20,8 @@ from typing import Any
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.client import default
 from rota.sched.handlers.discovery import LOADING, importable_name, module_of
-from rota.sched.member.lifecycle import EXIT_SECONDS, Backoff
-from rota.sched.member.settings import Settings
+from rota.sched.node.lifecycle import EXIT_SECONDS, Backoff
+from rota.sched.node.settings import Settings
 lazy from rota.sched.model.job import Origin
 
 log = logging.getLogger("rota.running")

@@ -14,7 +14,13 @@ ENTRY_POINTS = "rota.brokers"
 
 
 def open_broker(  # noqa: PLR0913 - the options of one broker
-    url: str, namespace: str = "", *, store: str = "", lease: float = 15.0, links: Any = None, in_order: bool = False
+    url: str,
+    namespace: str = "",
+    *,
+    store: str = "",
+    lease: float = 15.0,
+    connections: Any = None,
+    in_order: bool = False,
 ) -> Broker:
     """Returns the broker for `url`, without connecting. Raises UsageError for an invalid URL or an unknown scheme.
 
@@ -22,11 +28,11 @@ def open_broker(  # noqa: PLR0913 - the options of one broker
 
     store: the URL of the store.
     lease: the duration of a consumer's lease, in seconds.
-    links: the `MemberLinks` of a scheduler or worker. The broker then shares that process's connections to the store.
+    connections: the `NodeConnections` of a scheduler or worker. The broker then shares that process's connections to the store.
     in_order: consumers get the messages of a queue in the order of their publishes, which delays each by a poll.
     """
     if url == STORE:
-        return StoreBroker(store, lease, links, in_order=in_order)
+        return StoreBroker(store, lease, connections, in_order=in_order)
     scheme = url.partition(":")[0] if isinstance(url, str) else ""
     kind = find_plugin(ENTRY_POINTS, scheme) or find_plugin(ENTRY_POINTS, SCHEME_ALIASES.get(scheme, scheme))
     if kind is not None:

@@ -5,7 +5,7 @@ from rota.sched.base.errors import UsageError
 STORE = "store"
 """The value of ROTA_BROKER that keeps messages in the Postgres store. Every other broker is given as a URL."""
 STORE_NAME = "the store"
-"""The name by which members report that broker."""
+"""The name by which nodes report that broker."""
 CHOICES = f"amqp://user:password@host:5672/vhost for RabbitMQ, or {STORE} to keep messages in Postgres"
 
 

@@ -27,7 +27,7 @@ from rota.sched.broker.topology import (
     work_queue,
 )
 
-_places: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, Place]] = WeakKeyDictionary()
+_places: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, BrokerState]] = WeakKeyDictionary()
 """The brokers of each event loop, by URL and namespace."""
 
 
@@ -60,7 +60,7 @@ class Message:
 class Reader:
     """A consumer of one queue. `unacked` counts the deliveries that it has not acknowledged."""
 
-    link: LocalConsumer
+    connection: LocalConsumer
     queue: str
     prefetch: int
     on_message: OnMessage
@@ -69,7 +69,7 @@ class Reader:
 
 
 @dataclass(eq=False)
-class Place:
+class BrokerState:
     """The state of one in-process broker: its queues, their readers, and the subscribers of its fanout exchanges."""
 
     queues: dict[str, deque[Message]] = field(default_factory=dict)
@@ -104,7 +104,7 @@ class Place:
 
     def reading(self, queue: str) -> list[Reader]:
         """The readers of a queue whose connection is up."""
-        return [each for each in self.readers if each.queue == queue and each.link.up]
+        return [each for each in self.readers if each.queue == queue and each.connection.up]
 
     def move(self) -> None:
         """Delivers messages in the next turn of the event loop."""
@@ -120,10 +120,10 @@ class Place:
                 if not free:
                     break
                 reader = max(free, key=lambda each: (each.priority, -each.unacked))
-                reader.link.deliver(reader, messages.popleft())
+                reader.connection.deliver(reader, messages.popleft())
 
 
-class LocalLink:
+class LocalConnection:
     login = "local"
     foreign = None
     blocked = False
@@ -136,14 +136,14 @@ class LocalLink:
         self._on_up = on_up
 
     @property
-    def place(self) -> Place:
+    def place(self) -> BrokerState:
         """The state of the broker. Raises Unreachable if the connection is closed."""
         if not self.up:
-            raise Unreachable(f"the link {self.name} is {self.trouble}")
+            raise Unreachable(f"the connection {self.name} is {self.trouble}")
         return self._find()
 
-    def _find(self) -> Place:
-        return _places.setdefault(asyncio.get_running_loop(), {}).setdefault(self._place, Place())
+    def _find(self) -> BrokerState:
+        return _places.setdefault(asyncio.get_running_loop(), {}).setdefault(self._place, BrokerState())
 
     async def start(self, wait: float | None = None, *, store: str | None = None) -> None:
         del wait, store
@@ -178,7 +178,7 @@ class LocalLink:
         return [await self.passive(queue) for queue in queues]
 
 
-class LocalPublisher(LocalLink, Publisher):
+class LocalPublisher(LocalConnection, Publisher):
     """Publishes messages. They are confirmed in the next turn of the event loop."""
 
     _in_flight = 0
@@ -202,7 +202,7 @@ class LocalPublisher(LocalLink, Publisher):
         return True
 
 
-class LocalConsumer(LocalLink):
+class LocalConsumer(LocalConnection):
     """Consumes queues. An epoch lasts from `start` to `close`, which requeues the unacknowledged deliveries."""
 
     def __init__(self, place: str, name: str, on_up: OnUp | None) -> None:
@@ -237,14 +237,16 @@ class LocalConsumer(LocalLink):
 
     async def resize(self, queue: str, prefetch: int, *, priority: int = 0) -> None:
         place = self._find()
-        for old in [each for each in place.readers if each.link is self and each.queue == queue]:
+        for old in [each for each in place.readers if each.connection is self and each.queue == queue]:
             place.readers.remove(old)  # the new reader does not count the deliveries of the old one
             place.readers.append(Reader(self, queue, prefetch, old.on_message, priority))
         place.move()
 
     async def cancel(self, queue: str | None = None) -> None:
         place = self._find()
-        place.readers = [each for each in place.readers if each.link is not self or queue not in {None, each.queue}]
+        place.readers = [
+            each for each in place.readers if each.connection is not self or queue not in {None, each.queue}
+        ]
 
     async def check(self) -> None:
         """Nothing to check: this broker loses no consumer."""

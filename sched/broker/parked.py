@@ -18,7 +18,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Refused, Unreachable
 from rota.sched.base.sizes import body_limit
 from rota.sched.broker.messages import DIRECT_REPLY, Delivery, Got, Outgoing, Properties, Publish
-from rota.sched.broker.protocol import Browsing, Consumer, Link, Publisher
+from rota.sched.broker.protocol import BrokerConnection, Browsing, Consumer, Publisher
 from rota.sched.broker.topology import (
     COMMAND_QUEUE,
     COMMANDS,
@@ -173,16 +173,16 @@ class Parked:
         return {f.name: getattr(self, f.name) for f in fields(self) if f.name != "got"}
 
 
-async def parked(link: Link) -> AsyncGenerator[tuple[Parked, Callable[[], None]]]:
+async def parked(connection: BrokerConnection) -> AsyncGenerator[tuple[Parked, Callable[[], None]]]:
     """Yields each parked message, oldest first, with a function that removes it (see `Browsing.first`)."""
-    if not isinstance(link, Browsing):
+    if not isinstance(connection, Browsing):
         raise Refused("this broker cannot list its messages: set ROTA_BROKER as for the schedulers")
-    if not (depth := await link.passive(PARKED)):
+    if not (depth := await connection.passive(PARKED)):
         return
     if not depth.known:
         raise Unreachable(f"the queue {PARKED} does not answer: see `rabbitmqctl list_unresponsive_queues`")
     left = depth.messages  # there may be more, if RabbitMQ is still putting back those of the previous reader
-    async with aclosing(link.first(PARKED, None)) as messages:
+    async with aclosing(connection.first(PARKED, None)) as messages:
         async for got, remove in messages:
             left -= 1
             yield _read(got), remove

@@ -20,14 +20,14 @@ lazy from rota.sched.broker.messages import Delivery, Depth, Got, Outgoing, Publ
 lazy from rota.sched.broker.topology import Topology
 
 type OnUp = Callable[[], Awaitable[None]]
-"""A callback that a link awaits after each connect. It can declare exchanges and queues."""
+"""A callback that a connection awaits after each connect. It can declare exchanges and queues."""
 type OnMessage = Callable[[Delivery], None]
 
 MOST_HELD = 1000
 """Some providers end a connection that has more unacknowledged deliveries than this."""
 
 
-class Link(Protocol):
+class BrokerConnection(Protocol):
     """A connection to the broker that reconnects by itself until it is closed."""
 
     up: bool
@@ -36,7 +36,7 @@ class Link(Protocol):
     trouble: str | None
     """Why the connection is down."""
     login: str
-    """The user that this link is logged in as. The broker checks the `user_id` of its messages against this name."""
+    """The user that this connection is logged in as. The broker checks the `user_id` of its messages against this name."""
 
     @property
     def foreign(self) -> Refused | None:
@@ -72,7 +72,7 @@ class Link(Protocol):
 
 @runtime_checkable
 class Identifying(Protocol):
-    """An optional interface of a link, by which schedulers and workers check that they all use the same server.
+    """An optional interface of a connection, by which schedulers and workers check that they all use the same server.
 
     The broker's name is not enough: for RabbitMQ, it has the vhost but not the host.
     """
@@ -80,13 +80,13 @@ class Identifying(Protocol):
     async def server_id(self, expected: str | None) -> str | None:
         """Returns an id that all nodes of a cluster share, or None if it cannot be read. Raises Unreachable.
 
-        expected: the id that the caller expects, if any. The link may use it as a hint.
+        expected: the id that the caller expects, if any. The connection may use it as a hint.
         """
 
 
 @runtime_checkable
 class Reporting(Protocol):
-    """An optional interface of a link, for a broker that can refuse or delay work while the connection is up."""
+    """An optional interface of a connection, for a broker that can refuse or delay work while the connection is up."""
 
     def problems(self) -> dict[str, str]:
         """Returns the cause of each current problem, by the code that `rota status` shows. Any thread may call this."""
@@ -94,7 +94,7 @@ class Reporting(Protocol):
 
 @runtime_checkable
 class Browsing(Protocol):
-    """An optional interface of a link, to read messages without consuming them. `rota parked` needs it."""
+    """An optional interface of a connection, to read messages without consuming them. `rota parked` needs it."""
 
     def first(self, queue: str, most: int | None) -> AsyncGenerator[tuple[Got, Callable[[], None]]]:
         """Yields the first messages of a queue, each with a function that removes it. May raise NotFound for a missing queue.
@@ -102,7 +102,7 @@ class Browsing(Protocol):
         If `most` is None, it yields all messages, except those that arrive after it has yielded the first.
 
         Messages that are not removed stay in the queue, even if this process dies during the iteration. If that changes their
-        order, the link has to yield them oldest first (`parked.oldest_first`).
+        order, the connection has to yield them oldest first (`parked.oldest_first`).
         """
 
 
@@ -131,7 +131,7 @@ class Ordering(Protocol):
         """Ends the epoch of a delivery, so that all deliveries return in their order, and lets another process go first."""
 
 
-class Publisher(Link, Protocol):
+class Publisher(BrokerConnection, Protocol):
     """A connection that publishes messages."""
 
     def publish(self, message: Outgoing, done: Callable[[Publish], None]) -> None:
@@ -152,7 +152,7 @@ class Publisher(Link, Protocol):
         """Waits until no message is in flight, but at most `wait` seconds. Returns whether all messages have an outcome."""
 
 
-class Consumer(Link, Protocol):
+class Consumer(BrokerConnection, Protocol):
     """A connection that consumes queues.
 
     A delivery belongs to an epoch, which is one lifetime of the connection. When the epoch ends, its deliveries return to their
@@ -204,17 +204,17 @@ class Broker(Protocol):
 class Examined(Protocol):
     """An optional interface of a broker that has its own checks for `rota doctor`.
 
-    In its methods, `link` is a connected publisher of this broker.
+    In its methods, `connection` is a connected publisher of this broker.
     """
 
-    async def take_over(self, link: Any, store: str) -> None:
+    async def take_over(self, connection: Any, store: str) -> None:
         """Makes the broker belong to the store with this id."""
 
-    def checks(self, link: Any, common: AsyncIterator[Check]) -> AsyncIterator[Check]:
+    def checks(self, connection: Any, common: AsyncIterator[Check]) -> AsyncIterator[Check]:
         """Yields the broker's own checks, and also passes on `common`, the checks that apply to all brokers."""
 
     def rules(self, management: str, ack_timeout: float) -> Iterator[Check]:
-        """Yields the checks that need no link.
+        """Yields the checks that need no connection.
 
         management: the URL of the broker's management API (ROTA_BROKER_MANAGEMENT), or "".
         ack_timeout: the seconds for which Rota assumes that a delivery may stay unacknowledged (ROTA_ACK_TIMEOUT).

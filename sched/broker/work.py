@@ -33,7 +33,7 @@ _loads = json.JSONDecoder().decode  # faster than `json.loads`, which checks the
 _dumps = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
 
 
-class Work(NamedTuple):
+class WorkItem(NamedTuple):
     """A run in a work message."""
 
     job_id: str
@@ -43,15 +43,15 @@ class Work(NamedTuple):
     tenant: str | None = None
 
 
-def encode(*runs: Dispatch | Work) -> bytes:
+def encode(*runs: Dispatch | WorkItem) -> bytes:
     """Returns the body of the message for one run or more."""
     rows = [(run.job_id, run.scheduled_for, run.dispatch, run.handler, run.tenant) for run in runs]
     if len(rows) > 1:
         return _dumps({"v": BUNDLE, "runs": rows}).encode()
-    return _dumps({"v": SINGLE, **dict(zip(Work._fields, rows[0], strict=True)), "args": None}).encode()
+    return _dumps({"v": SINGLE, **dict(zip(WorkItem._fields, rows[0], strict=True)), "args": None}).encode()
 
 
-def decode(body: bytes) -> list[Work]:
+def decode(body: bytes) -> list[WorkItem]:
     """Returns the runs of a message. Raises UsageError for invalid JSON, another version, or invalid fields."""
     try:
         m = _loads(body.decode())
@@ -59,13 +59,13 @@ def decode(body: bytes) -> list[Work]:
         raise UsageError(f"not a work message: {error} in {body[:80]!r}") from None
     if not isinstance(m, dict) or m.get("v") not in (SINGLE, BUNDLE):
         raise UsageError(f"not a work message of version 1 or 2: {body[:80]!r}; was it published by a newer Rota?")
-    rows = m.get("runs") if m["v"] == BUNDLE else [[m.get(name) for name in Work._fields]]
+    rows = m.get("runs") if m["v"] == BUNDLE else [[m.get(name) for name in WorkItem._fields]]
     if not isinstance(rows, list) or not 0 < len(rows) <= MOST_RUNS:
         raise UsageError(f"not a work message: a bundle has 1 to {MOST_RUNS} runs, but this is {body[:80]!r}")
     return (len(rows) > 1 and _usual(rows)) or [_work(row) for row in rows]
 
 
-def _usual(rows: Sequence[Any]) -> list[Work] | None:
+def _usual(rows: Sequence[Any]) -> list[WorkItem] | None:
     """The fast path for a bundle as schedulers write it: validates all rows at once, column by column.
 
     Returns None if anything is unusual. The caller then checks each row with `_work`.
@@ -82,16 +82,16 @@ def _usual(rows: Sequence[Any]) -> list[Work] | None:
         )
     except TypeError, ValueError:
         return None
-    return list(map(Work._make, rows)) if usual else None
+    return list(map(WorkItem._make, rows)) if usual else None
 
 
-def _work(row: Sequence[Any]) -> Work:
+def _work(row: Sequence[Any]) -> WorkItem:
     try:
         job_id, tick, dispatch, handler, tenant = row
         datetime.fromisoformat(tick)
         if _ID.fullmatch(job_id) and _TICK.fullmatch(tick) and type(dispatch) is int and 0 < dispatch < 1 << 63:
             handler = handler[:100] if isinstance(handler, str) else ""
-            return Work(job_id, tick, dispatch, handler, tenant[:100] if isinstance(tenant, str) else None)
+            return WorkItem(job_id, tick, dispatch, handler, tenant[:100] if isinstance(tenant, str) else None)
     except TypeError, ValueError:
         pass
     raise UsageError(f"work message with a missing or invalid field: {row!r:.300}")

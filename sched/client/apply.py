@@ -14,7 +14,7 @@ from rota.sched.client import plans
 from rota.sched.model import request as requests
 from rota.sched.model.declared_schedules import Applied as Applied  # noqa: PLC0414 - programs import it from here
 from rota.sched.store.common.apply import apply_calendars, apply_schedules
-from rota.sched.store.transaction import Steps, Transaction
+from rota.sched.store.transaction import Queries, Transaction
 lazy from rota.sched.client.plans import Plan
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.store.common.sweep_calendars import sweep
@@ -52,7 +52,7 @@ def applying(store: Store, app: AnyApp, by: str, *, prune: bool | None, dry_run:
         raise UsageError(error)
     tried: list[Applied] = []
 
-    def steps() -> Steps[list[Applied]]:
+    def queries() -> Queries[list[Applied]]:
         done = yield from apply_calendars(store, declared_calendars(app))
         for own in app.apps:
             jobs = [declared_job(own, name) for name in own.schedules]
@@ -70,8 +70,8 @@ def applying(store: Store, app: AnyApp, by: str, *, prune: bool | None, dry_run:
             tried[:] = done
         return list(tried)
 
-    txn = Transaction("apply", steps, pinned=False, dry=dry_run)
-    done = yield from plans.surely(lambda _: txn, "apply again, which changes only what still differs")
+    txn = Transaction("apply", queries, use_indexes=False, dry=dry_run)
+    done = yield from plans.retry_in_doubt(lambda _: txn, "apply again, which changes only what still differs")
     if not dry_run and (calendars := declared_calendars(app)):
         yield from sweep(store, [each.name for each in calendars])
     return done

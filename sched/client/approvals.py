@@ -22,7 +22,7 @@ from rota.sched.model.request import SCOPE_LIMIT
 from rota.sched.model.steps import check_name, new_signal
 from rota.sched.store.common.approvals import ApprovalWait, approval_waits
 from rota.sched.store.common.steps import send_signal
-from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.transaction import Queries, Transaction, transaction
 from rota.sched.store.views import Filter
 lazy from rota.sched.client.plans import Plan
 lazy from rota.sched.store.protocol import Store
@@ -79,7 +79,7 @@ def deciding(store: Store, target: str, given: Decision, sender: str, connection
 
     def ask[T](txn: Transaction[T]) -> Plan[T]:
         if connection is None:
-            return (yield from plans.surely(lambda _: txn, "repeat the decision, which is safe"))
+            return (yield from plans.retry_in_doubt(lambda _: txn, "repeat the decision, which is safe"))
         answer: T = yield connection, txn
         return answer
 
@@ -104,7 +104,7 @@ def deciding(store: Store, target: str, given: Decision, sender: str, connection
 
 
 @transaction(reads=True)
-def _read(store: Store, runs: Sequence[RunKey]) -> Steps[tuple[str, list[ApprovalWait]]]:
+def _read(store: Store, runs: Sequence[RunKey]) -> Queries[tuple[str, list[ApprovalWait]]]:
     return rfc3339((yield from store.clock())), (yield from approval_waits(store, runs))
 
 

@@ -14,7 +14,7 @@ from rota.sched.client.shared_commits import SharedCommits
 from rota.sched.model import request as requests
 from rota.sched.store import open_store
 from rota.sched.store.protocol import PATIENCE, Store
-from rota.sched.store.shared_links import PerProcess
+from rota.sched.store.shared_connections import PerProcess
 lazy from rota.sched.client import tenants
 lazy from rota.sched.client.lists import AsyncRows, Listing, Rows
 lazy from rota.sched.client.plans import Plan

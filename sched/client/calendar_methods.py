@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.user_warnings import warn_user
 from rota.sched.client.base import Base, request
-from rota.sched.client.plans import Plan, surely
+from rota.sched.client.plans import Plan, retry_in_doubt
 from rota.sched.store.transaction import transaction
 from rota.sched.timing.calendars import Calendar, Days, check_own_name, is_code, of_code
 lazy from rota.sched.model.declared_schedules import calendar_undone_by_deploy
@@ -65,7 +65,9 @@ class CalendarMethods(Base):
         calendar = Calendar(name, base=base, closed=closed, open=open, weekend=weekend)
         if text := calendar_undone_by_deploy(name, (yield self.store.figures())):
             warn_user(text)
-        yield from surely(lambda _: transaction()(write_calendar)(self.store, calendar), "set the calendar again")
+        yield from retry_in_doubt(
+            lambda _: transaction()(write_calendar)(self.store, calendar), "set the calendar again"
+        )
         return (yield from sweep(self.store, [name]))
 
     @request
@@ -77,6 +79,6 @@ class CalendarMethods(Base):
             Conflict: a schedule uses it, also a paused one, or the hours of a limit do.
         """
         check_own_name(name)
-        yield from surely(
+        yield from retry_in_doubt(
             lambda repeated: delete_calendar(self.store, name, repeated=repeated), "check with `rota calendars`"
         )

@@ -27,7 +27,7 @@ from rota.sched.model.names import find_handler, unknown
 from rota.sched.model.policy import stored_field
 from rota.sched.model.states import STATES
 from rota.sched.store.common.changes.cancel_many import cancel_idle, target_of
-from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.transaction import Queries, Transaction, transaction
 from rota.sched.store.views import JOB_STATES, Filter, Page, Row, RowKind
 lazy from rota.sched.client.plans import Plan
 lazy from rota.sched.store.common.changes.statements import Target
@@ -274,7 +274,7 @@ def _name(target: Target) -> str:
 def _if_it_matches(store: Store, row: Row, which: Filter, cancel: Transaction[Cancelled]) -> Transaction[Cancelled]:
     """Wraps a cancel so that it checks the filter again, because the job may have changed since its page was read."""
 
-    def steps() -> Steps[Cancelled]:
+    def queries() -> Queries[Cancelled]:
         job, tick = target_of(row)
         if tick is None:
             # A row that someone has damaged can still be cancelled.
@@ -282,9 +282,9 @@ def _if_it_matches(store: Store, row: Row, which: Filter, cancel: Transaction[Ca
                 yield from store.lock_job(job, None)
         if not (yield from store.rows("run" if tick else "job", replace(which, job=job, tick=tick, page=None))):
             return _total([])
-        return (yield from cancel.steps())
+        return (yield from cancel.queries())
 
-    return cancel.with_steps(steps)
+    return cancel.with_queries(queries)
 
 
 def _passes(row: Row, which: Filter) -> bool:

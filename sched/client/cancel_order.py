@@ -15,10 +15,10 @@ from rota.sched.client.lists import full_id
 from rota.sched.model.dead import PORTION
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import ANY_NUMBER, above, parts_of, top_down
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 from rota.sched.store.views import Filter
 lazy from rota.sched.client.plans import Plan
-lazy from rota.sched.model.order import Place
+lazy from rota.sched.model.order import LineEntry
 lazy from rota.sched.store.protocol import Store
 
 
@@ -27,7 +27,7 @@ class Dependents:
     """The places of jobs in their lines, and pairs of a job or call and one for which it waits."""
 
     pairs: list[tuple[str, str]] = field(default_factory=list)
-    places: list[Place] = field(default_factory=list)
+    places: list[LineEntry] = field(default_factory=list)
 
     def extend(self, other: Dependents) -> None:
         self.pairs += other.pairs
@@ -45,7 +45,7 @@ class Dependents:
         return [*(job for job in ids if job not in tied), *(job for job in tied if job in ids)]
 
 
-def dependents_of(store: Store, ids: Sequence[str]) -> Steps[Dependents]:
+def dependents_of(store: Store, ids: Sequence[str]) -> Queries[Dependents]:
     """Reads all that waits for these jobs, at any height, and the places of both."""
     dependents = Dependents()
     seen = level = {*ids}
@@ -74,7 +74,7 @@ def in_cancel_order(store: Store, targets: Sequence[str]) -> Plan[list[str]]:
 
 
 @transaction(reads=True)
-def _ids_of(store: Store, targets: Sequence[str]) -> Steps[dict[str, str]]:
+def _ids_of(store: Store, targets: Sequence[str]) -> Queries[dict[str, str]]:
     """The job id for each target that names a job. Two statements find all that have the full id of a live job."""
     ids, full = {}, Filter(jobs=sorted({*filter(None, (full_id(each.partition("@")[0]) for each in targets))}), limit=1)
     live = {row["id"] for row in (yield from store.rows("job", full))} if full.jobs else set()
@@ -87,7 +87,7 @@ def _ids_of(store: Store, targets: Sequence[str]) -> Steps[dict[str, str]]:
 
 
 @transaction(reads=True)
-def affected_by_cancel(store: Store, jobs: Sequence[str]) -> Steps[tuple[set[str], set[str]]]:
+def affected_by_cancel(store: Store, jobs: Sequence[str]) -> Queries[tuple[set[str], set[str]]]:
     """The other jobs that end if these are cancelled: their own members and children, and the jobs that need them."""
     owners = {*(yield from store.with_edges(jobs)), *(call.run.job_id for call in (yield from store.calls_of(jobs)))}
     parts = set[str]()

@@ -21,7 +21,7 @@ from rota.sched.handlers.context import AS_CALLER
 from rota.sched.model.job import JobRef
 from rota.sched.model.request import Submission
 from rota.sched.store.protocol import PATIENCE, Store
-from rota.sched.store.shared_links import SharedAsyncLink, SharedLink, ThreadedLink
+from rota.sched.store.shared_connections import SharedAsyncConnection, SharedConnection, ThreadedConnection
 from rota.sched.store.transaction import Joined, Transaction, run_awaited, run_now
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.client.lists import AsyncRows, Listing, Rows
@@ -67,7 +67,7 @@ class Client(Requests, Blocking):
 
     def __init__(self, store: Store, name: str | None = None, timeout: Duration = PATIENCE) -> None:
         super().__init__(store, name, timeout)
-        self._link = SharedLink(store, "client", self._timeout)
+        self._connection = SharedConnection(store, "client", self._timeout)
 
     def __enter__(self) -> Self:
         return self
@@ -78,7 +78,7 @@ class Client(Requests, Blocking):
     def close(self) -> None:
         """Closes the connection. The next request opens a new one."""
         if self._parent is None:
-            self._link.close()
+            self._connection.close()
             self._close_listeners()
 
     def run[T](self, txn: Transaction[T]) -> T:
@@ -131,8 +131,8 @@ class Client(Requests, Blocking):
         if isinstance(order, tuple):
             return order[0].run(order[1]) if isinstance(order[0], Joined) else self.store.run_on(*order)
         if run := plans.worker_run():
-            return run_now(run._with_connection(partial(self._link.run, order), awaited=False))  # noqa: SLF001 - users must not see it
-        return self._link.run(order)
+            return run_now(run._with_connection(partial(self._connection.run, order), awaited=False))  # noqa: SLF001 - users must not see it
+        return self._connection.run(order)
 
 
 @_with_coroutines
@@ -147,7 +147,9 @@ class AsyncClient(Requests, Awaited):
 
     def __init__(self, store: Store, name: str | None = None, timeout: Duration = PATIENCE) -> None:
         super().__init__(store, name, timeout)
-        self._link: SharedAsyncLink | ThreadedLink = SharedAsyncLink(store, "client", self._timeout)
+        self._connection: SharedAsyncConnection | ThreadedConnection = SharedAsyncConnection(
+            store, "client", self._timeout
+        )
 
     async def __aenter__(self) -> Self:
         return self
@@ -158,7 +160,7 @@ class AsyncClient(Requests, Awaited):
     async def close(self) -> None:
         """Closes the connection. The next request opens a new one."""
         if self._parent is None:
-            await self._link.close()
+            await self._connection.close()
             self._close_listeners()
 
     async def run[T](self, txn: Transaction[T]) -> T:
@@ -191,5 +193,5 @@ class AsyncClient(Requests, Awaited):
         if isinstance(order, tuple):
             return await (order[0].arun(order[1]) if isinstance(order[0], Joined) else self.store.arun_on(*order))
         if run := plans.worker_run():
-            return await run_awaited(run._with_connection(partial(self._link.run, order), awaited=True))  # noqa: SLF001 - users must not see it
-        return await self._link.run(order)
+            return await run_awaited(run._with_connection(partial(self._connection.run, order), awaited=True))  # noqa: SLF001 - users must not see it
+        return await self._connection.run(order)

@@ -22,7 +22,7 @@ from rota.sched.client.plans import CallingRun
 from rota.sched.handlers.context import AS_CALLER, REPORTING, Context, current_run
 from rota.sched.store import open_store
 from rota.sched.store.first_use import load_all
-from rota.sched.store.shared_links import ThreadedLink
+from rota.sched.store.shared_connections import ThreadedConnection
 lazy from rota.sched.model.job import Call, JobRef, Origin
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Joined
@@ -40,7 +40,7 @@ class Clients(NamedTuple):
     @classmethod
     def of(cls, client: Client) -> Clients:
         awaited = AsyncClient(client.store, client.name)
-        awaited._link = ThreadedLink(client._link)  # noqa: SLF001 - the two are one client
+        awaited._connection = ThreadedConnection(client._connection)  # noqa: SLF001 - the two are one client
         return cls(client, awaited)
 
 

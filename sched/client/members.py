@@ -22,12 +22,12 @@ from rota.sched.model.dead import PORTION
 from rota.sched.model.edits import Cancel, Cancelled, Pause, PauseResult, Resume
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.limits.held import AHEAD_SECONDS
-from rota.sched.model.needs import MEMBER_STATES, OPEN, BatchMember, paused_for
+from rota.sched.model.needs import NODE_STATES, OPEN, BatchMember, paused_for
 from rota.sched.store.common.changes.cancel_many import cancel_idle_jobs
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs import waiters
 from rota.sched.store.common.needs.graph import ANY_NUMBER, parts_of
-from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.transaction import Queries, Transaction, transaction
 from rota.sched.store.views import Filter
 lazy from rota.sched.model.access import Sender
 lazy from rota.sched.model.job import JobRef
@@ -45,11 +45,11 @@ class Members(Listing[BatchMember]):
     def __init__(self, target: str | JobRef, state: str | None, *, deep: bool = False) -> None:
         super().__init__("job", Filter())
         self._todo, self._state, self._deep = [named(target)], state, deep
-        self._after: waiters.Place | None = None
+        self._after: waiters.EdgeKey | None = None
         self._seen: set[str] = set()
         self._found = False
         check_target(self._todo[0])
-        check_state(state, MEMBER_STATES)
+        check_state(state, NODE_STATES)
         check_flags(deep=deep)
 
     def next_page(self, store: Store) -> Plan[Sequence[BatchMember]]:
@@ -71,7 +71,7 @@ class Members(Listing[BatchMember]):
 
 
 @transaction(reads=True)
-def _waiters_below(store: Store, job: str, *, deep: bool) -> Steps[list[str]]:
+def _waiters_below(store: Store, job: str, *, deep: bool) -> Queries[list[str]]:
     """The job and its calls. With `deep`, also the waiters and the calls below these."""
     found, level = dict[str, None](), [job]
     while level:
@@ -105,9 +105,9 @@ class Canceller(NamedTuple):
         return not (self.change.sender or (self.borrowed and self.store.dialect in {"mysql", "mariadb"}))
 
     @transaction()
-    def many(self, ids: Sequence[str]) -> Steps[dict[str, Cancelled]]:
+    def many(self, ids: Sequence[str]) -> Queries[dict[str, Cancelled]]:
         done = (yield from cancel_idle_jobs(self.store, ids, self.change)) if self.joins_idle else {}
-        return done | (yield from _change_all(self.one, ids[len(done) :]).steps())
+        return done | (yield from _change_all(self.one, ids[len(done) :]).queries())
 
 
 def cancelling_members(cancel: Canceller, target: str, *, dry_run: bool) -> Plan[dict[str, Cancelled]]:
@@ -195,7 +195,7 @@ def outlasting_begun(store: Store, which: Filter, paused_at: str | None = None) 
 
 
 @transaction()
-def _pause_member(store: Store, apply: _Apply, change: Pause | Resume, job_id: str) -> Steps[PauseResult]:
+def _pause_member(store: Store, apply: _Apply, change: Pause | Resume, job_id: str) -> Queries[PauseResult]:
     """Pauses or resumes one member.
 
     An AMQP user may always undo its own pause, even without rights on the member. Pausing a waiter also pauses the
@@ -205,19 +205,19 @@ def _pause_member(store: Store, apply: _Apply, change: Pause | Resume, job_id: s
         found = yield from store.lock_pause(job_id, queue=False)
         if found and found[1].by == change.by:
             change = replace(change, sender=None)
-    done: PauseResult = yield from apply(job_id, change).steps()
+    done: PauseResult = yield from apply(job_id, change).queries()
     return done
 
 
 @transaction()
-def _pause_part(store: Store, apply: _Apply, owner: str, change: Pause | Resume, job_id: str) -> Steps[PauseResult]:
+def _pause_part(store: Store, apply: _Apply, owner: str, change: Pause | Resume, job_id: str) -> Queries[PauseResult]:
     """Pauses a part in the name of the job `owner`, or ends such a pause. A resume leaves the pauses of others alone."""
     if isinstance(change, Resume):
         found = yield from store.lock_pause(job_id, queue=False)
         runs = [] if found else (yield from store.rows("run", Filter(job=job_id, limit=1)))
         if paused_for(owner) not in {found and found[1].by, *(run.get("paused_by") for run in runs)}:
             return PauseResult(job_id, paused=True, changed=False)
-    done: PauseResult = yield from apply(job_id, type(change)(paused_for(owner), change.reason)).steps()
+    done: PauseResult = yield from apply(job_id, type(change)(paused_for(owner), change.reason)).queries()
     return done
 
 
@@ -279,7 +279,7 @@ def forbidden_below(store: Store, target: str, sender: Sender | None, without: C
     """Counts the unfinished members at all depths that an AMQP user may not change."""
 
     @transaction(reads=True)
-    def count(jobs: Sequence[str]) -> Steps[int]:
+    def count(jobs: Sequence[str]) -> Queries[int]:
         found = 0
         for job in jobs:
             found += not (yield from store.permitted(sender, job))
@@ -320,7 +320,7 @@ def _below(store: Store, job: str) -> Plan[list[tuple[str, BatchMember]]]:
     todo = yield _with_members(store, [job])
     while todo:
         waiter, owner = todo.pop()
-        after: waiters.Place | None = (waiter, *waiters.START[1:])
+        after: waiters.EdgeKey | None = (waiter, *waiters.START[1:])
         while after is not None:
             page, after = yield waiters.members(store, waiter, after, results=False)
             found += (left := [(owner, each) for each in page if not each.succeeded])
@@ -331,14 +331,14 @@ def _below(store: Store, job: str) -> Plan[list[tuple[str, BatchMember]]]:
 
 
 @transaction(reads=True)
-def _with_members(store: Store, jobs: Sequence[str]) -> Steps[list[tuple[str, str]]]:
+def _with_members(store: Store, jobs: Sequence[str]) -> Queries[list[tuple[str, str]]]:
     """Those of these jobs that have members, and their calls. Each comes with the id of its job."""
     calls = [(call.id, call.run.job_id) for call in (yield from store.calls_of(jobs))]
     return [*((each, each) for each in (yield from store.with_edges(jobs))), *calls]
 
 
 @transaction(reads=True)
-def _find(store: Store, target: str, sender: Sender | None) -> Steps[str]:
+def _find(store: Store, target: str, sender: Sender | None) -> Queries[str]:
     try:
         return (yield from find_job(store, target, sender))
     except NotFound:
@@ -349,9 +349,9 @@ def _find(store: Store, target: str, sender: Sender | None) -> Steps[str]:
 
 
 @transaction()
-def _change_all[T](change: Callable[[str], Transaction[T]], ids: Sequence[str]) -> Steps[dict[str, T]]:
+def _change_all[T](change: Callable[[str], Transaction[T]], ids: Sequence[str]) -> Queries[dict[str, T]]:
     done = {}
     for job_id in ids:
         with suppress(NotFound):  # it is too late for this change, or the sender may not make it
-            done[job_id] = yield from change(job_id).steps()
+            done[job_id] = yield from change(job_id).queries()
     return done

@@ -20,8 +20,8 @@ from rota.sched.client.alarm import Nap
 from rota.sched.handlers.context import CURRENT, REPORTING
 from rota.sched.model.job import JobRef, NewJob
 from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs
-from rota.sched.store.shared_links import LockedError
-from rota.sched.store.transaction import Transaction, Work
+from rota.sched.store.shared_connections import LockedError
+from rota.sched.store.transaction import SyncOrAsync, Transaction
 lazy from rota.sched.client.tenants import check_jobs
 lazy from rota.sched.model.job import Origin
 lazy from rota.sched.model.steps import Signalled
@@ -47,7 +47,7 @@ def single[T](txn: Transaction[T]) -> Plan[T]:
     return answer
 
 
-def surely[T](
+def retry_in_doubt[T](
     attempt: Callable[[bool], Transaction[T]],
     remedy: str = "check the job before you try again",
     first: Plan[T] | None = None,
@@ -84,11 +84,11 @@ def signalling[T](send: Transaction[T], remedy: str) -> Plan[T]:
     """Sends a signal. Tries again after a refusal, because the job may just have passed its key on to a successor."""
     for _ in range(3):
         with suppress(Refused):
-            return (yield from surely(lambda _: send, remedy))
-    return (yield from surely(lambda _: send, remedy))
+            return (yield from retry_in_doubt(lambda _: send, remedy))
+    return (yield from retry_in_doubt(lambda _: send, remedy))
 
 
-def relay[T](plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
+def relay[T](plan: Plan[T], carry_out: Callable[[Any], Any]) -> SyncOrAsync[T]:
     """Yields `carry_out(step)` for each step of a plan.
 
     Sends each result back into the plan, or throws the RotaError. If the plan raises Unreachable after a step has
@@ -149,7 +149,7 @@ class CallingRun(ABC):
         """Comes before each request that changes the store. Raises if the run may not do that now."""
 
     @abstractmethod
-    def _with_connection(self, call: Callable[[], Any], *, awaited: bool) -> Work[Any]:
+    def _with_connection(self, call: Callable[[], Any], *, awaited: bool) -> SyncOrAsync[Any]:
         """Makes a request once the worker has a connection for it."""
 
 
@@ -180,7 +180,7 @@ _REPEATS = 30
 """The requests of this process that wait to be repeated, and their most repeats a second. More would delay other requests."""
 
 
-def _when_unlocked(step: Any, carry_out: Callable[[Any], Any]) -> Work[Any]:
+def _when_unlocked(step: Any, carry_out: Callable[[Any], Any]) -> SyncOrAsync[Any]:
     """Carries out a step. If it meets a lock and may not wait on its connection, this repeats it until its deadline."""
     pause = LOCK_PAUSES[0]
     while True:
@@ -224,7 +224,7 @@ def submitting(
         if connection is None:
             for batch in in_batches(jobs):
                 try:
-                    refs += yield from surely(
+                    refs += yield from retry_in_doubt(
                         lambda repeated, batch=batch: request(batch, repeated=repeated),  # type: ignore[misc]
                         _how_to_repeat(batch),
                         first,

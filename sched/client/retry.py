@@ -26,7 +26,7 @@ def retrying(store: Store, target: str | RunKey) -> Plan[list[RunKey]]:
     if not begun:
         view = replace(view, dead=(yield from judging(store, view.dead)))
         raise Refused(f"{name} is not waiting for a retry: {_instead(view, name, of_run=tick is not None)}")
-    ticks: list[str] = yield from plans.surely(lambda again: store.retry_now(view.id, begun, repeated=again))
+    ticks: list[str] = yield from plans.retry_in_doubt(lambda again: store.retry_now(view.id, begun, repeated=again))
     if not ticks:
         raise Refused(f"{name} has started or ended meanwhile: see `rota show {name}`")
     return [RunKey(view.id, each) for each in sorted(ticks)]

@@ -16,7 +16,7 @@ from rota.sched.base.sizes import LARGE
 from rota.sched.client.alarm import Alarm, Nap
 from rota.sched.handlers.context import CURRENT
 from rota.sched.store.common.submit import BATCH, all_or_none, submit_jobs
-from rota.sched.store.shared_links import SHARE_SECONDS, still_waiting
+from rota.sched.store.shared_connections import SHARE_SECONDS, still_waiting
 from rota.sched.timing.schedule import Once
 lazy from rota.sched.client.plans import Plan
 lazy from rota.sched.model.job import JobRef, NewJob
@@ -48,7 +48,7 @@ class SharedCommits:
         self._leader: _Sender | None = None
         self._last_size = 0
         self._queues: set[str] = set()
-        """The queues that surely exist. A user's open transaction may be creating any other, and so have locked it."""
+        """The queues that certainly exist. A user's open transaction may be creating any other, and so have locked it."""
 
     def accepts(self, job: NewJob) -> bool:
         """Whether a job may share a commit, which it may only if it cannot block the other jobs.

@@ -23,7 +23,7 @@ from rota.sched.store.common.job_calendars import with_calendars
 from rota.sched.store.common.late_lists import late_among
 from rota.sched.store.common.order import place_in_line
 from rota.sched.store.common.steps import shown
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 from rota.sched.store.views import Filter, JobView, Row
 from rota.sched.timing.edit import RULES
 from rota.sched.timing.ticks import next_tick
@@ -62,7 +62,7 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
     if not steps:
         return view
     ticks = [run["scheduled_for"] for run in (*view.runs, *view.dead, *view.history)]
-    view = yield from single(with_steps(store, replace(view, runs=[*map(_with_progress, view.runs)])))
+    view = yield from single(with_queries(store, replace(view, runs=[*map(_with_progress, view.runs)])))
     if runs := [(view.id, tick) for tick in (*ticks, *([view.job["scheduled_for"]] if view.job else ()))]:
         view = replace(view, late=(yield late_among(store, runs)))
     if store.tenant is not None:
@@ -81,16 +81,16 @@ def computable(store: Store, job: Row | None) -> Plan[Row | None]:
 
 
 @transaction(reads=True)
-def with_steps(store: Store, view: JobView, skip: int = 0) -> Steps[JobView]:
+def with_queries(store: Store, view: JobView, skip: int = 0) -> Queries[JobView]:
     """Adds to a view its parents, and the steps and signals that precede the latest `skip` ones."""
     ticks = [run["scheduled_for"] for run in (*view.runs, *view.dead, *view.history)]
-    stored, signals, earlier = yield from shown(store, view.id, ticks, skip).steps()
+    stored, signals, earlier = yield from shown(store, view.id, ticks, skip).queries()
     stored, parents = yield from family(store, view.id, stored)
     return replace(view, steps=stored, signals=signals, parents=parents, earlier=earlier)
 
 
 @transaction(reads=True)
-def _first_known(store: Store, ids: Sequence[str]) -> Steps[str | None]:
+def _first_known(store: Store, ids: Sequence[str]) -> Queries[str | None]:
     unfit = yield from store.unfit(ids)
     return next((job_id for job_id in ids if unfit.get(job_id) != UNKNOWN), None)
 

@@ -14,11 +14,11 @@ from typing import Any, NamedTuple
 
 from rota.sched.base.errors import Unreachable
 from rota.sched.client import plans
-from rota.sched.store.shared_links import PerProcess
+from rota.sched.store.shared_connections import PerProcess
 from rota.sched.store.transaction import run_now
 lazy from rota.sched.client.plans import Plan
-lazy from rota.sched.model.streams import Page, Place
-lazy from rota.sched.store.protocol import Store, SyncLink
+lazy from rota.sched.model.streams import Page, StreamPosition
+lazy from rota.sched.store.protocol import Store, StoreConnection
 
 SHORTEST, SHARE, LONGEST = 0.01, 0.02, 0.25
 """The pause before the next read of a stream is this share of its silence, but within these seconds."""
@@ -33,7 +33,7 @@ class _Asked(NamedTuple):
     """A reader's request for a page. Unless it `waits`, an empty page is an answer, too."""
 
     future: Future[Page]
-    place: Place
+    place: StreamPosition
     waits: bool
     since: float
 
@@ -53,7 +53,7 @@ class Poller:
         self._start(store)
         return future
 
-    def page(self, store: Store, place: Place, pause: float | None) -> Future[Page]:
+    def page(self, store: Store, place: StreamPosition, pause: float | None) -> Future[Page]:
         """The page as it is now. With a pause, the first page after it that has items, or whose run is over."""
         asked = _Asked(Future(), place, pause is not None, time.monotonic())
         with self._lock:
@@ -80,11 +80,11 @@ class Poller:
 
     def _serve(self) -> None:
         while True:
-            with closing(self._store.link("streams")) as link:
-                if self._serve_on(self._store, link):
+            with closing(self._store.connection("streams")) as connection:
+                if self._serve_on(self._store, connection):
                     return
 
-    def _serve_on(self, store: Store, link: SyncLink) -> bool:
+    def _serve_on(self, store: Store, connection: StoreConnection) -> bool:
         """Returns True once no reader is left. Returns False after an error, because a newer client may have a newer password."""
         busy_at = time.monotonic()
         while True:
@@ -94,12 +94,12 @@ class Poller:
                 future, plan = self._plans.popleft()
                 if future.set_running_or_notify_cancel():
                     try:
-                        future.set_result(run_now(plans.relay(plan, link.run)))
+                        future.set_result(run_now(plans.relay(plan, connection.run)))
                     except Exception as error:  # noqa: BLE001 - the reader gets it
                         future.set_exception(error)
                         if isinstance(error, Unreachable):
                             return False
-            if not self._read(store, link):
+            if not self._read(store, connection):
                 return False
             with self._lock:
                 now = time.monotonic()
@@ -110,9 +110,9 @@ class Poller:
                 pause = min(self._due.values(), default=busy_at + self._linger) - now
             self._wake.wait(0.0 if self._plans else pause)
 
-    def _take_due(self) -> dict[Place, list[_Asked]]:
+    def _take_due(self) -> dict[StreamPosition, list[_Asked]]:
         """If any page is due, takes all that are due soon."""
-        now, readers = time.monotonic(), defaultdict["Place", list[_Asked]](list)
+        now, readers = time.monotonic(), defaultdict["StreamPosition", list[_Asked]](list)
         with self._lock:
             for asked, due in [*self._due.items()] if min(self._due.values(), default=now) <= now else ():
                 if due <= now + _pause(now - asked.since) / 2 and len(readers) < MOST_PLACES:
@@ -121,11 +121,11 @@ class Poller:
                         readers[asked.place].append(asked)
         return readers
 
-    def _read(self, store: Store, link: SyncLink) -> bool:
+    def _read(self, store: Store, connection: StoreConnection) -> bool:
         readers = self._take_due()
         try:
             most = min(PAGE, MOST_ITEMS // max(1, len(readers)))
-            pages = link.run(store.stream_pages([*readers], most)) if readers else []
+            pages = connection.run(store.stream_pages([*readers], most)) if readers else []
         except Exception as error:  # noqa: BLE001 - the readers get it
             for asked in (asked for each in readers.values() for asked in each):
                 if asked.future.set_running_or_notify_cancel():

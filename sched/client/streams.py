@@ -15,7 +15,7 @@ from rota.sched.base.shell import argument
 from rota.sched.client.stream_poller import LONGEST, SHORTEST, poller_of
 from rota.sched.client.wait import Looks
 from rota.sched.model.results import name_of
-from rota.sched.model.streams import Page, Place, StreamItem
+from rota.sched.model.streams import Page, StreamItem, StreamPosition
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.job import JobRef
 lazy from rota.sched.model.policy import Duration
@@ -53,7 +53,7 @@ class _Reader:
             yield (found := poller.run(self._store, looks.ended()))
             found.result()
         while not (self._items or self._is_done):
-            place = Place(looks.view.id, looks.tick, self._after)
+            place = StreamPosition(looks.view.id, looks.tick, self._after)
             try:
                 yield (asked := poller.page(self._store, place, self._pause))
                 page, self._outage, self._pause = asked.result(), None, None

@@ -20,7 +20,7 @@ from rota.sched.client.show import naming, showing
 from rota.sched.model.attempts import NEVER_CAME, has_failed_after_commit, result_of
 from rota.sched.model.hosted_tasks import task_of
 from rota.sched.model.results import FIRST, GROWTH, LONGEST, check_handler, name_of, typed
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 from rota.sched.store.views import Filter, JobView, Row
 lazy from rota.sched.client.explain import explaining
 lazy from rota.sched.handlers.handler import Handler
@@ -109,13 +109,13 @@ def _run_of(view: JobView, tick: str | None) -> Filter:
     return Filter(jobs=[view.id], tick=tick, limit=1)
 
 
-@transaction(pinned=True, reads=True, single=True, again=True)
-def _ended(store: Store, which: Filter) -> Steps[list[Row]]:
+@transaction(use_indexes=True, reads=True, single=True, again=True)
+def _ended(store: Store, which: Filter) -> Queries[list[Row]]:
     """The row of the run if it is dead or has ended. Needs only an index, and does not resolve the job again."""
-    if which.tick and (yield from store.find("run", which).steps()).rows:
+    if which.tick and (yield from store.find("run", which).queries()).rows:
         return []  # a backfill runs the tick again
-    dead = yield from store.find("dead", which).steps()
-    return dead.rows or (yield from store.find("history", which).steps()).rows
+    dead = yield from store.find("dead", which).queries()
+    return dead.rows or (yield from store.find("history", which).queries()).rows
 
 
 def _result(row: Row) -> Any:

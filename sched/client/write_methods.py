@@ -275,7 +275,7 @@ class WriteMethods(Base):
         if (connection := plans.joining(self.store, connection)) is not None:
             edited: Edited = yield connection, self.store.borrowed_change(named(target), change)
         else:
-            edited = yield from plans.surely(lambda _: self.store.change(named(target), change))
+            edited = yield from plans.retry_in_doubt(lambda _: self.store.change(named(target), change))
         _warn_if_dropped(f"the update of job {named(target)}", edited.dropped, "arg")
         return edited
 
@@ -343,7 +343,7 @@ class WriteMethods(Base):
             Refused: the job runs only once, or another run is alive and the overlap policy is not "allow".
         """
         change = Trigger(self._by(by), reason)
-        return (yield from plans.surely(lambda _: self.store.change(named(target), change)))
+        return (yield from plans.retry_in_doubt(lambda _: self.store.change(named(target), change)))
 
     @request
     def retry(self, target: str | JobRef | RunKey) -> Plan[list[RunKey]]:

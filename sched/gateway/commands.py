@@ -50,7 +50,7 @@ from rota.sched.model.request import Options, Submission, new_job
 from rota.sched.model.steps import NAME_LIMIT, NewSignal, check_name, new_signal
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.steps import send_signal
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 from rota.sched.store.values import Recipient
 from rota.sched.store.views import Filter
 from rota.sched.timing.schedule import Once, when_from_json
@@ -270,7 +270,7 @@ def _sender(delivery: Delivery, user: str, *needs: str) -> Sender:
 
 
 @transaction(reads=True)
-def _target(store: Store, text: str, sender: Sender) -> Steps[tuple[str, str | None]]:
+def _target(store: Store, text: str, sender: Sender) -> Queries[tuple[str, str | None]]:
     """Finds the job that a command names, and the tick if it names a run. A key may look like a run."""
     if key_or_run(text):
         with suppress(NotFound):

@@ -15,19 +15,19 @@ from rota.sched.base.errors import UsageError
 from rota.sched.broker.messages import Outgoing, Publish
 from rota.sched.broker.topology import EVENTS
 lazy from rota.sched.broker.protocol import Publisher
-lazy from rota.sched.store.protocol import AsyncLink, Store
+lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 lazy from rota.sched.store.values import Event
 
 log = logging.getLogger(__name__)
 
 
-async def publish_events(store: Store, link: AsyncLink, publisher: Publisher, member: int) -> None:
+async def publish_events(store: Store, connection: AsyncStoreConnection, publisher: Publisher, node: int) -> None:
     """Publishes the events that wait in the store, in order.
 
-    One scheduler publishes all events. This does nothing unless the store has chosen the one with the id `member`.
+    One scheduler publishes all events. This does nothing unless the store has chosen the one with the id `node`.
     """
     published: list[int] = []
-    while publisher.up and (events := await link.run(store.next_events(member, published))):
+    while publisher.up and (events := await connection.run(store.next_events(node, published))):
         outcomes = await asyncio.gather(*(_publish(publisher, event) for event in events))
         published = [event.number for event, sent in zip(events, outcomes, strict=True) if sent is not Publish.UNKNOWN]
         if refused := outcomes.count(Publish.NACKED):  # no retry, which would duplicate them in the other queues

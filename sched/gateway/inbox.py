@@ -22,8 +22,8 @@ from rota.sched.base.errors import RotaError, Unreachable
 from rota.sched.broker import parked
 from rota.sched.broker.messages import Delivery, Outgoing, Publish
 from rota.sched.broker.protocol import MOST_HELD, Consumer, Ordering, Publisher
-from rota.sched.member.lifecycle import Backoff
-lazy from rota.sched.store.protocol import AsyncLink, Store
+from rota.sched.node.lifecycle import Backoff
+lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 lazy from rota.sched.store.transaction import Transaction
 
 log = logging.getLogger(__name__)
@@ -58,10 +58,16 @@ class Inbox(ABC):
     ordered: ClassVar[bool] = False
 
     def __init__(
-        self, store: Store, link: AsyncLink, consumer: Consumer, publisher: Publisher, *, longest_hold: float
+        self,
+        store: Store,
+        connection: AsyncStoreConnection,
+        consumer: Consumer,
+        publisher: Publisher,
+        *,
+        longest_hold: float,
     ) -> None:
         self._store = store
-        self._link = link
+        self._connection = connection
         self._consumer = consumer
         self._ordering = consumer if self.ordered and isinstance(consumer, Ordering) else None
         self._publisher = publisher
@@ -128,7 +134,7 @@ class Inbox(ABC):
         while True:
             try:
                 chosen = again if repeated and again else txn
-                return await self._link.run(chosen if lock_waits else self._store.without_lock_waits(chosen))
+                return await self._connection.run(chosen if lock_waits else self._store.without_lock_waits(chosen))
             except Unreachable as error:
                 if not (lock_waits or repeated) and self._store.is_contention(error):
                     raise Locked(str(error)) from error

@@ -19,11 +19,11 @@ from rota.sched.broker.messages import Publish
 from rota.sched.client.show import showing
 from rota.sched.gateway import answers
 from rota.sched.model.job import JobRef, NewJob
-from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.transaction import Queries, Transaction, transaction
 from rota.sched.store.views import Filter, Row
 lazy from rota.sched.broker.protocol import Publisher
 lazy from rota.sched.client.plans import Plan
-lazy from rota.sched.store.protocol import AsyncLink, Store
+lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 lazy from rota.sched.store.values import Recipient
 
 type Submit = Transaction[list[JobRef | Refused]]
@@ -54,29 +54,29 @@ def getting(store: Store, job_id: str, tick: str | None) -> Plan[dict[str, Any]]
 def with_recipients(store: Store, submit: Submit, jobs: Sequence[tuple[NewJob, Recipient | None]]) -> Submit:
     """Returns a submit that also stores the recipients of its jobs."""
 
-    def steps() -> Steps[list[JobRef | Refused]]:
-        refs, kept = (yield from submit.steps()), []
+    def queries() -> Queries[list[JobRef | Refused]]:
+        refs, kept = (yield from submit.queries()), []
         for (job, recipient), ref in zip(jobs, refs, strict=True):
             if recipient and isinstance(ref, JobRef):
                 is_new = not ref.duplicate and job.on_conflict == "refuse"  # any other job may have ended already
                 kept.append(recipient._replace(id=new_job_id(), job_id=ref.id, pause_s=LONGEST if is_new else 0.0))
-        yield from store.keep_recipients(kept).steps()
+        yield from store.keep_recipients(kept).queries()
         return refs
 
-    return replace(submit, steps=steps, single=False) if any(recipient for _, recipient in jobs) else submit
+    return replace(submit, queries=queries, single=False) if any(recipient for _, recipient in jobs) else submit
 
 
-async def publish_notices(store: Store, link: AsyncLink, publisher: Publisher, member: int) -> None:
-    """Publishes the notices that are due, if the store has chosen the scheduler with the id `member` to do so."""
-    while publisher.up and (due := await link.run(store.due_recipients(member, BATCH))):
-        ends = await link.run(_ends(store, sorted({each.job_id for each in due})))
+async def publish_notices(store: Store, connection: AsyncStoreConnection, publisher: Publisher, node: int) -> None:
+    """Publishes the notices that are due, if the store has chosen the scheduler with the id `node` to do so."""
+    while publisher.up and (due := await connection.run(store.due_recipients(node, BATCH))):
+        ends = await connection.run(_ends(store, sorted({each.job_id for each in due})))
         later = await asyncio.gather(*(_notify(publisher, each, ends) for each in due))
         kept = {each.id: each._replace(pause_s=min(1 + GROWTH * each.pause_s, LONGEST)) for each in later if each}
-        await link.run(store.keep_recipients([*kept.values()], [each.id for each in due if each.id not in kept]))
+        await connection.run(store.keep_recipients([*kept.values()], [each.id for each in due if each.id not in kept]))
 
 
-@transaction(pinned=True, reads=True)
-def _ends(store: Store, ids: Sequence[str]) -> Steps[dict[str, Row | None]]:
+@transaction(use_indexes=True, reads=True)
+def _ends(store: Store, ids: Sequence[str]) -> Queries[dict[str, Row | None]]:
     """The dead or ended run of each job that has one, or None if the store has forgotten the job."""
     found: dict[str, Row | None] = {}
     for rows in (store.rows("dead", Filter(jobs=ids, limit=1)), store.rows("history", Filter(jobs=ids, limit=1))):

@@ -209,7 +209,7 @@ class Handler[**P, R]:
         Takes the arguments of the function, without the context. Raises UsageError if they do not match the function's signature,
         or would not reach it unchanged.
         """
-        values = kwargs if not args and self._arguments.surely_valid(kwargs) else self._arguments.dump(args, kwargs)
+        values = kwargs if not args and self._arguments.plainly_valid(kwargs) else self._arguments.dump(args, kwargs)
         if self._cost:
             check_cost(self._cost, values, self.name)
         if len(values) > 1 and (order := self._arguments.order):

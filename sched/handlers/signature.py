@@ -186,7 +186,7 @@ class Arguments:
             ) from error.__cause__
         return True
 
-    def surely_valid(self, args: dict[str, Any]) -> bool:
+    def plainly_valid(self, args: dict[str, Any]) -> bool:
         """Recognizes the most common valid arguments: text and whole numbers where the schema wants them.
 
         If it returns False, the full checks decide. They take much longer.
@@ -207,7 +207,7 @@ class Arguments:
             takes = ", ".join(map(str, self.signature.parameters.values())) or "no arguments"
             raise UsageError(f"handler {self._handler}: {error}: it takes {takes}") from None
         given |= given.pop(self._more, {})
-        if self.surely_valid(given):
+        if self.plainly_valid(given):
             return given
         refuse_far_too_large(given)
         values = {name: self._of(name).as_json(value, self._path(name)) for name, value in given.items()}

@@ -134,7 +134,7 @@ EndKind = Literal[
     "release",
     "checkpoint",
     "progress",
-    "pardon",
+    "undo_loss",
     "step",
 ]
 
@@ -165,7 +165,7 @@ class End(NamedTuple):
     release: another worker can start the run at once. The attempt does not count.
     checkpoint: the attempt continues. `result` is a checkpoint for later attempts, also after a redrive.
     progress: the attempt continues. `result` is a progress report for people.
-    pardon: undoes a loss. A scheduler has counted this attempt's worker as lost, but the worker had only lost its connection. The
+    undo_loss: undoes a loss. A scheduler has counted this attempt's worker as lost, but the worker had only lost its connection. The
         store subtracts that loss, so that it does not help to mark the run as one that crashes workers.
     step: the attempt continues. The step named `reason` has this `result`, `number`, `turn` and `after_turn`, and took
         `seconds`. The store resets the run's count of attempts. With `redispatch`, it also restarts the run's time

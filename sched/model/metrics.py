@@ -1,4 +1,4 @@
-"""Defines the metrics that members (schedulers and workers) report, and aggregates them. Pure."""
+"""Defines the metrics that nodes (schedulers and workers) report, and aggregates them. Pure."""
 
 import math
 from bisect import bisect_left
@@ -20,7 +20,7 @@ run: the duration of the handler.
 """
 
 Refusal = Literal["claim", "begin", "finish", "retry", "transaction", "heartbeat"]
-"""The writes that the store can reject, because the member was declared dead or another attempt has taken over the run."""
+"""The writes that the store can reject, because the node was declared dead or another attempt has taken over the run."""
 
 COUNTERS: dict[str, tuple[str, ...]] = {
     "ended": (*OUTCOMES, "retry", "snooze", "release"),
@@ -35,7 +35,7 @@ republished: repeated publishes, by reason.
 """
 
 HOUR = 60
-"""The number of recent minutes for which members report separate counts."""
+"""The number of recent minutes for which nodes report separate counts."""
 
 _FIRST, _GROWTH = 0.0005, math.log(1.2)
 """The upper limit of a histogram's first bucket in seconds, and the logarithm of the factor between two buckets."""
@@ -53,26 +53,26 @@ The last bucket is larger than any span between two dates.
 """
 
 
-def run_seconds(members: Iterable[Mapping[str, Any]], queue: str) -> float | None:
-    """Returns the mean length of a queue's recent runs, in seconds. None if no member reports any."""
-    found = [each["run_s"][queue] for each in members if queue in each.get("run_s", ())]
+def run_seconds(nodes: Iterable[Mapping[str, Any]], queue: str) -> float | None:
+    """Returns the mean length of a queue's recent runs, in seconds. None if no node reports any."""
+    found = [each["run_s"][queue] for each in nodes if queue in each.get("run_s", ())]
     return round(sum(found) / len(found), 6) if found else None
 
 
-def totals(members: Iterable[Mapping[str, Any]], counter: str) -> dict[str, int]:
-    """Sums a counter over several members, by kind."""
+def totals(nodes: Iterable[Mapping[str, Any]], counter: str) -> dict[str, int]:
+    """Sums a counter over several nodes, by kind."""
     counted: Counter[str] = Counter()
-    for each in members:
+    for each in nodes:
         counted.update(each.get(counter, {}))
     return {kind: counted[kind] for kind in COUNTERS[counter]}
 
 
-def last_hour(members: Iterable[Mapping[str, Any]], now: datetime) -> list[dict[str, Any]]:
-    """Sums the members' counts for each minute of the last hour. The oldest comes first, and the last is not over yet.
+def last_hour(nodes: Iterable[Mapping[str, Any]], now: datetime) -> list[dict[str, Any]]:
+    """Sums the nodes' counts for each minute of the last hour. The oldest comes first, and the last is not over yet.
 
     Each minute has the numbers of `ended` and of `dead` runs, and the longest delay of a start as `late_s`.
     """
-    minute, found = int(now.timestamp() // 60), [each.get("minutes", {}) for each in members]
+    minute, found = int(now.timestamp() // 60), [each.get("minutes", {}) for each in nodes]
     hour = []
     for number in range(minute - HOUR + 1, minute + 1):
         rows = [each[str(number)] for each in found if str(number) in each]
@@ -82,10 +82,10 @@ def last_hour(members: Iterable[Mapping[str, Any]], now: datetime) -> list[dict[
     return hour
 
 
-def percentiles(members: Iterable[Mapping[str, Any]], lag: Lag) -> dict[str, float | None]:
-    """Returns the p50 and p99 of a lag over several members, in seconds. None if there is no data."""
+def percentiles(nodes: Iterable[Mapping[str, Any]], lag: Lag) -> dict[str, float | None]:
+    """Returns the p50 and p99 of a lag over several nodes, in seconds. None if there is no data."""
     histogram: Counter[int] = Counter()
-    for each in members:
+    for each in nodes:
         histogram.update({int(number): n for number, n in each.get("lag", {}).get(lag, {}).items()})
     return {"p50": quantile(histogram, 0.5), "p99": quantile(histogram, 0.99)}
 

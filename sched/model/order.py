@@ -45,7 +45,7 @@ RETRY_SECONDS = 0.2
 """If a user's transaction has locked the first job of a line, a scheduler tries again after this time at the earliest."""
 
 
-class Place(NamedTuple):
+class LineEntry(NamedTuple):
     """The place of a job in its line.
 
     release_on_dead: the job leaves the line if it dies.

@@ -60,11 +60,11 @@ KILLED_IN_DRAIN = "was killed during its shutdown"
 _LIVE: dict[str, State] = {state: state for state in STATES}
 
 
-class Member(NamedTuple):
+class Node(NamedTuple):
     """A scheduler or worker, as a sweep sees it.
 
     watermark: the dispatch number up to which the broker has confirmed a scheduler's messages.
-    figures: its last report. Only that of a member that has ended is needed.
+    figures: its last report. Only that of a node that has ended is needed.
     """
 
     live: bool = False
@@ -291,7 +291,7 @@ class Run(NamedTuple):
 
     def settled(self, end: End, now: str) -> Run | None:  # noqa: PLR0911 - one for each kind of end
         """Applies a worker's report to the run. Returns None if the store has to reject the report."""
-        if end.kind == "pardon":
+        if end.kind == "undo_loss":
             return (
                 self._replace(losses=self.losses - 1) if self.live and self.losses and self.fence != end.fence else self
             )
@@ -370,7 +370,7 @@ class Run(NamedTuple):
     def recovered(
         self,
         now: str,
-        members: Mapping[int, Member],
+        nodes: Mapping[int, Node],
         empty: Collection[str],
         newest: Mapping[str, str],
         after: float,
@@ -380,9 +380,9 @@ class Run(NamedTuple):
         Returns the name of the event and the new run, or None if the run needs no recovery. `trouble` describes the arguments.
         """
         if self.state == "running":
-            worker = members.get(self.owner or 0, Member())
+            worker = nodes.get(self.owner or 0, Node())
             return None if worker.live else self.lost(now, drained=worker.has_drained(self.handler))
-        trouble = self.trouble(now, members, empty, newest, after)
+        trouble = self.trouble(now, nodes, empty, newest, after)
         if trouble is None:
             return None
         if trouble == "expire":
@@ -392,7 +392,7 @@ class Run(NamedTuple):
     def trouble(
         self,
         now: str,
-        members: Mapping[int, Member],
+        nodes: Mapping[int, Node],
         empty: Collection[str],
         newest: Mapping[str, str],
         after: float,
@@ -402,7 +402,7 @@ class Run(NamedTuple):
         The result is `expire` if it is too late to begin the run, `adopt` if its scheduler was lost before the broker
         confirmed the message, and `missing` if the message is overdue and seems lost.
 
-        members: the schedulers and workers, by id.
+        nodes: the schedulers and workers, by id.
         empty: the queues in which the broker has no message.
         newest: the latest `reached` of the running runs of each queue.
         after: the longest time, in seconds, that a message normally takes until its run begins. It doubles each time
@@ -412,7 +412,7 @@ class Run(NamedTuple):
             return "expire"
         if not self.idle or self.ready_at or self.dispatch is None:
             return None
-        live, confirmed, _ = members.get(self.scheduler or 0, Member())
+        live, confirmed, _ = nodes.get(self.scheduler or 0, Node())
         if live and self.dispatch > confirmed:
             return None  # the scheduler may still be publishing it
         if self.state == "waiting" and self.dispatch > confirmed:

@@ -1,4 +1,4 @@
-"""The states of jobs, runs and members, and the transitions between them.
+"""The states of jobs, runs and nodes, and the transitions between them.
 
 A tick moves through these tables: `job` (the future), `run` (the present, in one of STATES), `dead`, and
 `history` (the past, with one of OUTCOMES). Tests compare the store's check constraint with STATES, and the diagram
@@ -13,8 +13,8 @@ from typing import Literal, Never, assert_never, get_args
 
 State = Literal["waiting", "running", "retrying", "held", "sleeping"]
 Outcome = Literal["succeeded", "dead", "cancelled", "skipped", "expired", "discarded"]
-MemberKind = Literal["scheduler", "worker"]
-MemberState = Literal["live", "left", "dead"]
+NodeKind = Literal["scheduler", "worker"]
+NodeState = Literal["live", "left", "dead"]
 
 STATES: tuple[State, ...] = get_args(State)
 OUTCOMES: tuple[Outcome, ...] = get_args(Outcome)

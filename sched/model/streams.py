@@ -64,7 +64,7 @@ class Total(NamedTuple):
     last: int
 
 
-class Place(NamedTuple):
+class StreamPosition(NamedTuple):
     """How far a reader has come. `tick` is None for the only run of a job."""
 
     job_id: str
@@ -73,7 +73,7 @@ class Place(NamedTuple):
 
 
 class Page(NamedTuple):
-    """The values and resets after a `Place`.
+    """The values and resets after a `StreamPosition`.
 
     items: a JSON array of `StreamItem`s, or None if there are none.
     last: the position of the stream's last entry, or -1.

@@ -18,9 +18,9 @@ from rota.sched.model.request import args_text
 from rota.sched.store.common import late_runs
 from rota.sched.store.common.late_runs import Report
 from rota.sched.store.common.limits import add_waits
-from rota.sched.store.transaction import Steps, run_awaited, transaction
+from rota.sched.store.transaction import Queries, run_awaited, transaction
 from rota.sched.store.views import Filter, JobView, RowKind
-lazy from rota.sched.store.protocol import AsyncLink, Store
+lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 
 log = logging.getLogger(__name__)
 
@@ -29,9 +29,9 @@ FOLLOWED = 5
 _UNKNOWN = "It has not succeeded by its deadline."
 
 
-async def check_deadlines(store: Store, link: AsyncLink) -> None:
+async def check_deadlines(store: Store, connection: AsyncStoreConnection) -> None:
     """Finds and reports all runs that are late by now."""
-    await run_awaited(relay(_checking(store), link.run))
+    await run_awaited(relay(_checking(store), connection.run))
 
 
 def _checking(store: Store) -> Plan[None]:
@@ -76,7 +76,7 @@ def _reports(store: Store, found: Sequence[Found]) -> Plan[list[Report]]:
 
 
 @transaction(reads=True)
-def _views(store: Store, found: Sequence[Found]) -> Steps[dict[str, JobView]]:
+def _views(store: Store, found: Sequence[Found]) -> Queries[dict[str, JobView]]:
     """Reads many late runs at once. It leaves out those with large arguments, and jobs that may have very many runs."""
     jobs = [job for job, runs in Counter(each.job_id for each in found).items() if runs == 1]
     if not jobs:

@@ -28,10 +28,10 @@ from rota.sched.model.urgent import shares
 from rota.sched.scheduler import pacing
 from rota.sched.scheduler.pacing import SchedulerState
 from rota.sched.store.common.limits.declarations import catch_up
-from rota.sched.store.common.limits.find_turns import BUSY_SCAN_PAUSE, SCAN_PAUSE, free_room
+from rota.sched.store.common.limits.next_starts import BUSY_SCAN_PAUSE, SCAN_PAUSE, free_room
 from rota.sched.store.common.urgent import due_lanes
 from rota.sched.store.lane_store import Advanced, Hint, Lane, LaneStore, Most, Poll, Taken, Walk, share
-from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.transaction import Queries, Transaction, transaction
 from rota.sched.store.values import Claimed, Fired
 lazy from rota.sched.model.attempts import Dispatch
 lazy from rota.sched.scheduler.lanes import LaneBook
@@ -46,9 +46,9 @@ def scheduling_of(store: Store) -> Scheduling:
     return Pacer(cast("LaneStore", store)) if store.has_lanes else cast("Scheduling", store)
 
 
-def watermarks(scheduling: Scheduling, member: int) -> dict[str, Any]:
+def watermarks(scheduling: Scheduling, node: int) -> dict[str, Any]:
     """The figures of a heartbeat that tell the status from which time to read each queue. Any thread may call this."""
-    me = scheduling.schedulers.get(member) if isinstance(scheduling, Pacer) else None
+    me = scheduling.schedulers.get(node) if isinstance(scheduling, Pacer) else None
     lows = {queue: low for queue, low in me.due.lowest.items() if queue not in me.urgent.crowded} if me else {}
     return {"seen": lows} if lows else {}
 
@@ -59,21 +59,23 @@ class Pacer:
     def __init__(self, store: LaneStore) -> None:
         self._store = store
         self.schedulers: dict[int, SchedulerState] = {}
-        """The state of each scheduler by member id. Only tests have more than one at a time."""
+        """The state of each scheduler by node id. Only tests have more than one at a time."""
 
-    def scheduler(self, member: int) -> SchedulerState:
-        return self.schedulers.get(member) or self.schedulers.setdefault(member, SchedulerState(member))
+    def scheduler(self, node: int) -> SchedulerState:
+        return self.schedulers.get(node) or self.schedulers.setdefault(node, SchedulerState(node))
 
-    def claim(self, member: int, closed: Collection[str], limit: int) -> Transaction[Claimed]:
-        store, me = self._store, self.scheduler(member)
+    def claim(self, node: int, closed: Collection[str], limit: int) -> Transaction[Claimed]:
+        store, me = self._store, self.scheduler(node)
         me.before_claim(closed)
         if limit and me.may_find_room:
-            return Transaction("claim", partial(_claim_with_room, store, me, limit), pinned=True, generic=True)
-        return Transaction("claim", partial(_claim, store, me, closed, limit), pinned=True, generic=True, single=True)
+            return Transaction("claim", partial(_claim_with_room, store, me, limit), use_indexes=True, generic=True)
+        return Transaction(
+            "claim", partial(_claim, store, me, closed, limit), use_indexes=True, generic=True, single=True
+        )
 
-    @transaction(pinned=True, generic=True)
-    def fire(self, member: int, limit: int) -> Steps[Fired]:
-        store, me = self._store, self.scheduler(member)
+    @transaction(use_indexes=True, generic=True)
+    def fire(self, node: int, limit: int) -> Queries[Fired]:
+        store, me = self._store, self.scheduler(node)
         admitted = (yield from _admit(store, me, limit)) if me.held.any else []
         if me.urgent.ticks:  # other schedules that are due follow in the next round
             fired = yield from _advance_urgent(store, me)
@@ -93,7 +95,7 @@ class Pacer:
         return not all(me.load.awake for me in self.schedulers.values())
 
 
-def _claim(store: LaneStore, me: SchedulerState, closed: Collection[str], limit: int) -> Steps[Claimed]:
+def _claim(store: LaneStore, me: SchedulerState, closed: Collection[str], limit: int) -> Queries[Claimed]:
     asleep = not me.load.awake
     if me.any_note or (me.any_line and not asleep):
         yield from _give_turns(store, me, closed)
@@ -108,10 +110,10 @@ def _claim(store: LaneStore, me: SchedulerState, closed: Collection[str], limit:
     return _claimed(me, limit, moved, polled=poll is not None)
 
 
-def _claim_with_room(store: LaneStore, me: SchedulerState, limit: int) -> Steps[Claimed]:
+def _claim_with_room(store: LaneStore, me: SchedulerState, limit: int) -> Queries[Claimed]:
     """Claims jobs under the lock of limits (`lock_turns`), and publishes at once those whose limits have room.
 
-    It does not poll. A poll updates the scheduler's row in `member`, which a change of limits locks, too.
+    It does not poll. A poll updates the scheduler's row in `node`, which a change of limits locks, too.
     """
     if time.monotonic() >= me.urgent_at:
         me.urgent.found = bool(me.urgent.crowded or (yield from due_lanes(store)))
@@ -124,7 +126,7 @@ def _claim_with_room(store: LaneStore, me: SchedulerState, limit: int) -> Steps[
     return _claimed(me, limit, moved, polled=False)
 
 
-def _give_turns(store: LaneStore, me: SchedulerState, closed: Collection[str]) -> Steps[None]:
+def _give_turns(store: LaneStore, me: SchedulerState, closed: Collection[str]) -> Queries[None]:
     me.any_note = False
     for hint in (yield from store.give_turns(me.parts, closed)):
         me.take_in(hint)
@@ -132,7 +134,7 @@ def _give_turns(store: LaneStore, me: SchedulerState, closed: Collection[str]) -
             me.urgent.at = 0.0
 
 
-def _poll(store: LaneStore, me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[Poll]:
+def _poll(store: LaneStore, me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Queries[Poll]:
     """Finds the due rows of the queues whose poll is due, and the live schedulers."""
     polls, began, asleep = me.polls, time.monotonic(), not me.load.awake
     falls_asleep = asleep and polls.asleep is False
@@ -145,7 +147,7 @@ def _poll(store: LaneStore, me: SchedulerState, closed: Collection[str], *, deaf
     try:
         lanes = yield from _lanes_in_use(store, me, me.due.queues if whole else queues, latest)
         due, ready_lows = Walk(*_columns(tuple(lanes)), me.due.lows(lanes, latest)), me.ready.lows(lanes, latest)
-        poll = yield from store.poll(me.member, me.parts, due, ready_lows, me.schedules.walk(latest), asleep=asleep)
+        poll = yield from store.poll(me.node, me.parts, due, ready_lows, me.schedules.walk(latest), asleep=asleep)
     except BaseException:
         polls.at = 0.0
         raise
@@ -157,7 +159,7 @@ def _poll(store: LaneStore, me: SchedulerState, closed: Collection[str], *, deaf
     if falls_asleep:
         polls.at = min(polls.at, ended + pacing.AGAIN_SECONDS)
     me.after_poll(poll, lanes, ended, latest)
-    me.queues, me.parts = poll.queues or {}, share(me.member, poll.schedulers)
+    me.queues, me.parts = poll.queues or {}, share(me.node, poll.schedulers)
     if me.set_lanes(closed):  # the new lanes have not been read yet
         polls.at = 0.0
         return (yield from _poll(store, me, closed, deaf=deaf))
@@ -166,7 +168,7 @@ def _poll(store: LaneStore, me: SchedulerState, closed: Collection[str], *, deaf
 
 def _lanes_in_use(
     store: LaneStore, me: SchedulerState, queues: Iterable[str], latest: datetime | None = None
-) -> Steps[list[Lane]]:
+) -> Queries[list[Lane]]:
     """The lanes of those queues that may have a row that is due soon. Moves the watermarks of the other lanes forward."""
     if len(names := [*{*queues}.intersection(me.due.queues)]) <= FEW_QUEUES:
         return me.due.of_queues(sorted(names))
@@ -182,7 +184,9 @@ def _columns(lanes: tuple[Lane, ...]) -> tuple[tuple[int, ...], tuple[str, ...]]
     return tuple(part for part, _ in lanes), tuple(queue for _, queue in lanes)
 
 
-def _walk(store: LaneStore, me: SchedulerState, book: LaneBook, limit: int, roomy: Collection[str] = ()) -> Steps[int]:
+def _walk(
+    store: LaneStore, me: SchedulerState, book: LaneBook, limit: int, roomy: Collection[str] = ()
+) -> Queries[int]:
     """Takes the due jobs or the ready runs of the queues that may have some. Returns their number, held ones included."""
     began, (hot, others) = time.monotonic(), (me.lanes_to_claim(), me.cold_queues()) if book is me.due else ([], [])
     cold = (yield from _lanes_in_use(store, me, others)) if others else []
@@ -196,7 +200,7 @@ def _walk(store: LaneStore, me: SchedulerState, book: LaneBook, limit: int, room
     most = Most(limit, per_lane=max(16, limit // 8), crowded=me.urgent.crowded)
     try:
         taken = yield from (
-            _take_jobs(store, me, walk, most, roomy) if book is me.due else store.take_ready(me.member, walk, most)
+            _take_jobs(store, me, walk, most, roomy) if book is me.due else store.take_ready(me.node, walk, most)
         )
     except BaseException:
         book.sought.update(sought)
@@ -225,12 +229,12 @@ def _keep(me: SchedulerState, taken: Taken) -> int:
     return len(taken.runs)
 
 
-def _take_urgent(store: LaneStore, me: SchedulerState, most: int) -> Steps[int]:
+def _take_urgent(store: LaneStore, me: SchedulerState, most: int) -> Queries[int]:
     """Takes urgent jobs and ready runs, also in closed queues, and finds urgent schedules. Returns the number of runs."""
     began, due, moved = time.monotonic(), (yield from due_lanes(store)), 0
     for kind in ("jobs", "ready"):
         if rooms := shares(due[kind], most - moved):
-            moved += _keep(me, (yield from store.take_urgent(me.member, rooms, ready=kind == "ready")))
+            moved += _keep(me, (yield from store.take_urgent(me.node, rooms, ready=kind == "ready")))
     crowded = {lane.queue for lane in due["jobs"]}
     for queue in {*me.urgent.crowded} - crowded:  # claims may have passed a job that has come since the look
         me.seek(me.due, None, queue)
@@ -242,14 +246,14 @@ def _take_urgent(store: LaneStore, me: SchedulerState, most: int) -> Steps[int]:
     return moved
 
 
-def _take_jobs(store: LaneStore, me: SchedulerState, walk: Walk, most: Most, roomy: Collection[str]) -> Steps[Taken]:
+def _take_jobs(store: LaneStore, me: SchedulerState, walk: Walk, most: Most, roomy: Collection[str]) -> Queries[Taken]:
     """Uses the faster statement until that finds that the store has a limit."""
     if not me.held.any_limit:
-        taken = yield from store.take_jobs(me.member, walk, most, roomy, limits=False)
+        taken = yield from store.take_jobs(me.node, walk, most, roomy, limits=False)
         if not taken.any_limit:
             return taken
         me.held.any_limit = True
-    return (yield from store.take_jobs(me.member, walk, most, roomy, limits=True))
+    return (yield from store.take_jobs(me.node, walk, most, roomy, limits=True))
 
 
 def _claimed(me: SchedulerState, limit: int, moved: int, *, polled: bool) -> Claimed:
@@ -258,23 +262,23 @@ def _claimed(me: SchedulerState, limit: int, moved: int, *, polled: bool) -> Cla
     return Claimed(dispatches, wait, me.firing, me.queues if polled else None, me.polls.quiet)
 
 
-def _admit(store: LaneStore, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
+def _admit(store: LaneStore, me: SchedulerState, most: int) -> Queries[list[Dispatch]]:
     """Starts held runs whose limits have room."""
     held = me.held
     renewing = yield from catch_up(store)
     now = yield from store.lock_turns()
     held.bookmarks.scan_pause = BUSY_SCAN_PAUSE if time.monotonic() < me.load.backlog_until else SCAN_PAUSE
-    admitted = yield from store.admit(me.member, held.bookmarks, {queue for _, queue in me.schedules}, now, most)
+    admitted = yield from store.admit(me.node, held.bookmarks, {queue for _, queue in me.schedules}, now, most)
     held.any, held.at = (True, 0.0) if renewing else (held.bookmarks.any_held, time.monotonic() + admitted.wait)
     if renewing or admitted.any_ready:
         me.polls.at = 0.0
     return admitted.dispatches
 
 
-def _advance(store: LaneStore, me: SchedulerState, limit: int) -> Steps[Fired]:
+def _advance(store: LaneStore, me: SchedulerState, limit: int) -> Queries[Fired]:
     """Turns the ticks of due schedules into runs."""
     walk = me.schedules.walk()
-    done = yield from store.advance_schedules(me.member, me.parts, walk, limit, any_free=me.ticks.any_free)
+    done = yield from store.advance_schedules(me.node, me.parts, walk, limit, any_free=me.ticks.any_free)
     # Update the state last: after a deadlock, everything above runs again.
     me.schedules.walked(walk, done.due or [], done.now, limit, limit)
     _note_held(me, done)
@@ -284,8 +288,8 @@ def _advance(store: LaneStore, me: SchedulerState, limit: int) -> Steps[Fired]:
     return done.fired
 
 
-def _advance_urgent(store: LaneStore, me: SchedulerState) -> Steps[Fired]:
-    done = yield from store.advance_urgent(me.member, me.urgent.ticks)
+def _advance_urgent(store: LaneStore, me: SchedulerState) -> Queries[Fired]:
+    done = yield from store.advance_urgent(me.node, me.urgent.ticks)
     _note_held(me, done)
     me.urgent.ticks, me.polls.at = {}, 0.0
     return done.fired

@@ -18,14 +18,14 @@ from rota.sched.base.errors import UsageError
 from rota.sched.broker.messages import Outgoing, Publish
 from rota.sched.broker.topology import JOBS, work_queue
 from rota.sched.broker.work import encode
-from rota.sched.member.lifecycle import set_within
+from rota.sched.node.lifecycle import set_within
 from rota.sched.store.watermark import Watermark
 lazy from rota.sched.broker.protocol import Publisher
-lazy from rota.sched.member.heartbeat import Trust
-lazy from rota.sched.member.stats import Stats
 lazy from rota.sched.model.attempts import Dispatch
+lazy from rota.sched.node.heartbeat import Lease
+lazy from rota.sched.node.stats import Stats
 lazy from rota.sched.scheduler.queue_depths import Depths
-lazy from rota.sched.store.protocol import AsyncLink, Scheduling
+lazy from rota.sched.store.protocol import AsyncStoreConnection, Scheduling
 lazy from rota.sched.store.values import Fired
 
 # Bundling decides which runs share a message.
@@ -95,7 +95,7 @@ REST_SECONDS = 0.005
 
 @dataclass(eq=False)
 class Dispatcher:
-    """Claims and publishes runs under one member id. Use it only in the event loop.
+    """Claims and publishes runs under one node id. Use it only in the event loop.
 
     batch: the most runs of one claim.
     window: the most runs that may be published but unconfirmed.
@@ -104,10 +104,10 @@ class Dispatcher:
     """
 
     scheduling: Scheduling
-    link: AsyncLink
+    connection: AsyncStoreConnection
     publisher: Publisher
-    member: int
-    trust: Trust
+    node: int
+    lease: Lease
     depths: Depths
     stats: Stats
     batch: int
@@ -139,7 +139,7 @@ class Dispatcher:
     @property
     def room(self) -> int:
         """The number of runs that may be claimed now."""
-        if not self.publisher.up or self.publisher.blocked or not self.trust.valid:
+        if not self.publisher.up or self.publisher.blocked or not self.lease.valid:
             return 0
         return max(0, self.window - self.unconfirmed)
 
@@ -168,7 +168,7 @@ class Dispatcher:
         if not limit:
             self._active.set()
             return 0, FULL_SECONDS
-        claimed = await self.link.run(self.scheduling.claim(self.member, self.depths.closed, limit))
+        claimed = await self.connection.run(self.scheduling.claim(self.node, self.depths.closed, limit))
         self._active.set()  # wakes all callers of `pause`, even if it is cleared again at once
         if claimed.quiet:
             self._active.clear()
@@ -177,7 +177,7 @@ class Dispatcher:
         await self.dispatch(claimed.dispatches)
         moved = len(claimed.dispatches)
         if claimed.firing:
-            fired = await self.link.run(self.scheduling.fire(self.member, limit))
+            fired = await self.connection.run(self.scheduling.fire(self.node, limit))
             self._count(fired)
             await self.dispatch(fired.dispatches)
             moved += len(fired.dispatches)
@@ -226,7 +226,7 @@ class Dispatcher:
 
     def _publish(self, number: int) -> None:
         # Without a valid lease, another scheduler may have taken over these runs. Retry after a pause.
-        if not self.trust.valid:
+        if not self.lease.valid:
             self._later(number)
             return
         runs = self.outstanding[number]

@@ -15,7 +15,7 @@ from rota.sched.base.errors import Unreachable
 from rota.sched.store.common.start_signals import follow_key
 from rota.sched.store.common.submit import submit_one
 from rota.sched.store.transaction import transaction
-lazy from rota.sched.store.protocol import AsyncLink, Store
+lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 
 log = logging.getLogger(__name__)
 
@@ -33,15 +33,17 @@ class Scanned(NamedTuple):
     busy: bool = False
 
 
-async def step(store: Store, link: AsyncLink, after: str | None) -> Scanned:
+async def step(store: Store, connection: AsyncStoreConnection, after: str | None) -> Scanned:
     """Passes on the signals in one page."""
-    rows = await link.run(
-        transaction(pinned=True, single=True, again=True, reads=True)(store.signalled_jobs)(after, PAGE)
+    rows = await connection.run(
+        transaction(use_indexes=True, single=True, again=True, reads=True)(store.signalled_jobs)(after, PAGE)
     )
     passed, busy = False, any(state == "busy" for _, state, _ in rows)
     for job_id in (job_id for job_id, state, _ in rows if state == "ended"):
         try:
-            passed |= await link.run(transaction(pinned=True)(follow_key)(store, job_id, partial(submit_one, store)))
+            passed |= await connection.run(
+                transaction(use_indexes=True)(follow_key)(store, job_id, partial(submit_one, store))
+            )
         except Unreachable:
             raise
         except Exception as error:  # noqa: BLE001 - one manually edited row must not hold up the others
@@ -49,13 +51,13 @@ async def step(store: Store, link: AsyncLink, after: str | None) -> Scanned:
     return Scanned(rows[-1][0] if sum(signals for *_, signals in rows) >= PAGE else None, passed, busy or passed)
 
 
-async def scan(store: Store, link: AsyncLink, pause: Callable[[float], Awaitable[None]]) -> None:
+async def scan(store: Store, connection: AsyncStoreConnection, pause: Callable[[float], Awaitable[None]]) -> None:
     """Scans until it is cancelled. `pause` sleeps between two scans."""
     after = None
     while True:
         began, busy = time.monotonic(), False
         try:
-            after, _, busy = await step(store, link, after)
+            after, _, busy = await step(store, connection, after)
         except Exception as error:  # noqa: BLE001 - it must not stop claims
             log.warning("signals: %s", error)
             after = None

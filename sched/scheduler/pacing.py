@@ -19,7 +19,7 @@ from datetime import datetime, timedelta
 
 from rota.sched.base.ids import NAME, PARTITIONS
 from rota.sched.scheduler.lanes import TRAIL, LaneBook
-from rota.sched.store.common.limits.find_turns import Bookmarks
+from rota.sched.store.common.limits.next_starts import Bookmarks
 from rota.sched.store.lane_store import START, Hint, Lane, Poll
 from rota.sched.store.protocol import MAX_PAUSE
 lazy from rota.sched.model.attempts import Dispatch
@@ -228,7 +228,7 @@ class Urgent:
 class SchedulerState:
     """What a scheduler remembers between claims."""
 
-    member: int
+    node: int
     parts: Sequence[int] = ()
     queues: Mapping[str, int] = field(default_factory=dict)
     """Queues that are not paused, with their caps."""

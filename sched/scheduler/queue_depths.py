@@ -21,7 +21,7 @@ from typing import Any, Literal
 
 from rota.sched.base.ids import NAME
 from rota.sched.broker.messages import Depth, Publish
-from rota.sched.broker.protocol import Link, Probing
+from rota.sched.broker.protocol import BrokerConnection, Probing
 from rota.sched.broker.topology import PARKED, work_queue
 
 log = logging.getLogger("rota.sched.scheduler.depths")  # users configure this name
@@ -120,7 +120,7 @@ class Depths:
         """The queues without messages, according to the last query."""
         return [name for name, q in self._queues.items() if q.empty]
 
-    async def refresh(self, link: Link, *, filling: bool = False) -> None:
+    async def refresh(self, connection: BrokerConnection, *, filling: bool = False) -> None:
         """Queries the broker for the queues in use, or with `filling`, only for those near their cap.
 
         Every `pause` seconds, it also queries empty queues and the parked messages.
@@ -132,8 +132,8 @@ class Depths:
             if everything or (q.filling if filling else not q.empty)
         ]
         names = [work_queue(name) for name, *_ in queried] + [PARKED] * everything
-        depths = await link.depths(names) if names else []
-        probing = link if isinstance(link, Probing) else None
+        depths = await connection.depths(names) if names else []
+        probing = connection if isinstance(connection, Probing) else None
         for (name, q, before, proven), depth in zip(queried, depths, strict=False):
             q.probe = "none" if proven else q.probe
             if depth is not None and not q.believes(depth, proven=proven or not probing):
@@ -154,7 +154,7 @@ class Depths:
             self._all_at = time.monotonic() + self._pause
 
     def figures(self) -> dict[str, dict[str, Any]]:
-        """Returns the depths for the member's row, where `rota status` reads them."""
+        """Returns the depths for the node's row, where `rota status` reads them."""
         return {
             name: {
                 "ready": None if q.silent else q.ready,

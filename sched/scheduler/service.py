@@ -1,10 +1,10 @@
-"""The scheduler process. It joins as a member, claims and publishes runs, and runs the cluster's recurring tasks.
+"""The scheduler process. It joins as a node, claims and publishes runs, and runs the cluster's recurring tasks.
 
 It has one asyncio loop and a heartbeat thread. Heartbeats and notifications have their own connections to the store.
-Claims, AMQP commands and housekeeping share one connection unless they are busy (`member_links.py`).
+Claims, AMQP commands and housekeeping share one connection unless they are busy (`node_connections.py`).
 
-A *membership* is the time that the process works under one member id. It ends when the process has to stop, when the
-store reports that the member was declared dead, or when a claim gets no response. Such a claim may have been committed,
+A *membership* is the time that the process works under one node id. It ends when the process has to stop, when the
+store reports that the node was declared dead, or when a claim gets no response. Such a claim may have been committed,
 with runs that this process knows nothing about. So the scheduler joins again under a new id, and a sweep (`_sweep`)
 publishes the runs of the old id.
 """
@@ -24,13 +24,13 @@ from rota.sched.broker.topology import COMMAND_QUEUE, CONTROL, DEAD, entrance, w
 from rota.sched.gateway.events import publish_events
 from rota.sched.gateway.ingest import Ingest
 from rota.sched.gateway.notices import publish_notices
-from rota.sched.member import broker_care, monitor
-from rota.sched.member.direct_url import require_direct
-from rota.sched.member.heartbeat import Heartbeat, Trust, join
-from rota.sched.member.lifecycle import every, rejoining, stop_on_signals, tolerant, until_first
-from rota.sched.member.same_server import SameServer
-from rota.sched.member.stats import Stats
 from rota.sched.model.metrics import run_seconds
+from rota.sched.node import broker_care, monitor
+from rota.sched.node.direct_url import require_direct
+from rota.sched.node.heartbeat import Heartbeat, Lease, join
+from rota.sched.node.lifecycle import every, rejoining, stop_on_signals, tolerant, until_first
+from rota.sched.node.same_server import SameServer
+from rota.sched.node.stats import Stats
 from rota.sched.scheduler import left_signals
 from rota.sched.scheduler.alerts import check_deadlines
 from rota.sched.scheduler.claims import scheduling_of, watermarks
@@ -40,10 +40,10 @@ from rota.sched.scheduler.handler_defaults import HandlerDefaults
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.scheduler.waiters import Waiters
 from rota.sched.store import open_store
-from rota.sched.store.member_links import MemberLinks
+from rota.sched.store.node_connections import NodeConnections
 from rota.sched.store.values import OtherBroker, Swept
 lazy import uvloop
-lazy from rota.sched.member.settings import Settings
+lazy from rota.sched.node.settings import Settings
 lazy from rota.sched.store.common.needs.waiters import Settled
 
 log = logging.getLogger(__name__)
@@ -56,7 +56,7 @@ EVENT_SECONDS = 1.0
 """The pause between two polls for events or notices to publish."""
 DEADLINE_SECONDS = 1.0
 """The pause between two checks for late runs."""
-HOUSE_SECONDS = 60.0
+HOUSEKEEPING_SECONDS = 60.0
 """The pause between two rounds of housekeeping."""
 STUCK_SECONDS = 90.0
 """The time limit for a round of claims. Its waits are shorter, so a longer round has hung, and ends the membership."""
@@ -66,7 +66,7 @@ def run_scheduler(settings: Settings) -> int:
     """Runs a scheduler until SIGTERM or SIGINT, then drains it. Returns the exit code.
 
     At the start, raises Unreachable or NotMigrated if the store is not usable, and ForeignVhost if the broker's vhost belongs to
-    another store. Later, the scheduler waits until both are usable again. Raises OtherBroker if live members use another broker.
+    another store. Later, the scheduler waits until both are usable again. Raises OtherBroker if live nodes use another broker.
     """
 
     async def run() -> None:
@@ -89,45 +89,47 @@ class Scheduler:
         self._settings = settings
         self._store = open_store(settings.store, settings.store_direct)
         self._scheduling = scheduling_of(self._store)
-        self._links = links = MemberLinks(self._store, "scheduler")
-        self._link, self._command_link, self._house_link = map(links.link, ("claims", "commands", "housekeeping"))
-        self._defaults = HandlerDefaults(self._store, self._house_link)
+        self._connections = connections = NodeConnections(self._store, "scheduler")
+        self._connection, self._command_connection, self._housekeeping_connection = map(
+            connections.connection, ("claims", "commands", "housekeeping")
+        )
+        self._defaults = HandlerDefaults(self._store, self._housekeeping_connection)
         self.stats = Stats()
         if settings.metrics:
             collector = monitor.Collector(self.stats, "scheduler")
             monitor.open_port(settings.metrics, collector, lambda: monitor.health(self.stats))
         broker = open_broker(
-            settings.broker, settings.namespace, store=settings.store, lease=settings.lease, links=links
+            settings.broker, settings.namespace, store=settings.store, lease=settings.lease, connections=connections
         )
         self._broker = name_of(broker)
         self._publisher = broker.publisher("rota scheduler publish", self._broker_up)
         self._consumer = broker.consumer("rota scheduler consume", self._consumer_up)
         self._server = SameServer(
-            self._consumer, self._broker, self.stats, lambda: self._command_link.run(self._store.figures())
+            self._consumer, self._broker, self.stats, lambda: self._command_connection.run(self._store.figures())
         )
         self._depths = Depths(min(QUIET_SECONDS, settings.reconcile_after / 4))
-        self._waiters = Waiters(self._store, self._command_link, self._settled)
+        self._waiters = Waiters(self._store, self._command_connection, self._settled)
         self._store.on_waiters = self._waiters.watch
         self._dispatcher: Dispatcher | None = None
-        self._member: int | None = None
+        self._node: int | None = None
 
     async def run(self, stop: asyncio.Event) -> None:
         """Runs one membership after the other, until `stop` is set."""
-        async with self._links.tended():
+        async with self._connections.tended():
             await self._run(stop)
 
     async def _run(self, stop: asyncio.Event) -> None:
-        identity = await self._link.run(self._store.identity())  # fails at once if the store is not usable
+        identity = await self._connection.run(self._store.identity())  # fails at once if the store is not usable
         await require_direct(self._store)
         await self._publisher.start(store=identity)  # fails at once if the vhost belongs to another store
         listening = asyncio.create_task(self._scheduling.listen(self._wake, self._broadcast_cancel))
-        parts = (self._store, self._command_link, self._consumer, self._publisher)
+        parts = (self._store, self._command_connection, self._consumer, self._publisher)
         commands = Ingest(*parts, longest_hold=self._settings.longest_hold)
         collector = Collector(*parts, longest_hold=self._settings.longest_hold)
         await commands.start()
         await collector.start()
         await self._consumer.start(store=identity)
-        await rejoining(lambda: self._try_membership(stop), stop, self._settings.lease)
+        await rejoining(lambda: self._try_registration(stop), stop, self._settings.lease)
         await commands.stop()
         await collector.stop()
         listening.cancel()
@@ -135,30 +137,30 @@ class Scheduler:
         for each in (self._consumer, self._publisher):
             await each.close()
 
-    async def _try_membership(self, stop: asyncio.Event) -> None:
+    async def _try_registration(self, stop: asyncio.Event) -> None:
         try:
-            await self._membership(stop)
+            await self._registration(stop)
         except OtherBroker:
             raise
         except Superseded as error:
             self.stats.superseded("claim")
             log.warning("%s; joining under a new id", error)
         except RotaError as error:
-            log.warning("scheduler %s gives up its id: %s", self._member, error)
+            log.warning("scheduler %s gives up its id: %s", self._node, error)
         except Exception:
-            log.exception("scheduler %s hit an error, and continues under a new id", self._member)
+            log.exception("scheduler %s hit an error, and continues under a new id", self._node)
         await tolerant(log, "cannot deregister", self._leave())  # lets other schedulers take its partitions at once
 
-    async def _membership(self, stop: asyncio.Event) -> None:
+    async def _registration(self, stop: asyncio.Event) -> None:
         """Runs one membership, from joining to leaving."""
         store, settings = self._store, self._settings
         await self._leave()
         await until_first(stop.wait(), self._server.admit(settings.beat, settings.lease))
-        member, trust = await join(store, self._link, "scheduler", settings.lease, self._broker)
-        self._member = member
+        node, lease = await join(store, self._connection, "scheduler", settings.lease, self._broker)
+        self._node = node
         self.stats.rejoin()
-        log.info("scheduler %s joined", member)
-        parts = (self._scheduling, self._link, self._publisher, member, trust, self._depths, self.stats)
+        log.info("scheduler %s joined", node)
+        parts = (self._scheduling, self._connection, self._publisher, node, lease, self._depths, self.stats)
         dispatcher = self._dispatcher = Dispatcher(
             *parts,
             batch=settings.batch,
@@ -168,12 +170,12 @@ class Scheduler:
         )
         heart = Heartbeat(
             store,
-            member,
-            trust,
+            node,
+            lease,
             self.stats,
             beat=settings.beat,
             figures=lambda: (
-                {**self._figures(trust), **watermarks(self._scheduling, member)},
+                {**self._figures(lease), **watermarks(self._scheduling, node)},
                 dispatcher.watermark.value,
             ),
         )
@@ -186,32 +188,32 @@ class Scheduler:
                 self._measure(dispatcher),
                 every(settings.beat, lambda: self._read_run_lengths(dispatcher.bundler)),
                 every(settings.beat, self._sweep),
-                self._publish("events", publish_events, member, dispatcher),
-                self._publish("notices", publish_notices, member, dispatcher),
+                self._publish("events", publish_events, node, dispatcher),
+                self._publish("notices", publish_notices, node, dispatcher),
                 self._check_deadlines(dispatcher),
-                every(HOUSE_SECONDS, self._keep_house),
+                every(HOUSEKEEPING_SECONDS, self._run_housekeeping),
                 self._server.watch(settings.beat),
                 broker_care.keep_declared(self._consumer, settings, lambda _: self._consumer.declare()),
                 self._waiters.run(dispatcher.pause),
-                left_signals.scan(store, self._command_link, dispatcher.pause),
+                left_signals.scan(store, self._command_connection, dispatcher.pause),
             )
             if stop.is_set():
                 await dispatcher.drain(settings.drain_timeout / 2)
-                # A heartbeat after leaving would be rejected, as if the member had been declared dead.
+                # A heartbeat after leaving would be rejected, as if the node had been declared dead.
                 await asyncio.to_thread(heart.stop)
-                await self._link.run(store.leave(member, self._figures(trust), dispatcher.watermark.value))
-                self._member = None
-                log.info("scheduler %s left", member)
+                await self._connection.run(store.leave(node, self._figures(lease), dispatcher.watermark.value))
+                self._node = None
+                log.info("scheduler %s left", node)
         finally:
             dispatcher.close()
             self._dispatcher = None
             await asyncio.to_thread(heart.stop)
 
     async def _leave(self) -> None:
-        """Removes the previous member id from the cluster, unless it has left already."""
-        if self._member is not None:
-            await self._link.run(self._store.leave(self._member))
-            self._member = None
+        """Removes the previous node id from the cluster, unless it has left already."""
+        if self._node is not None:
+            await self._connection.run(self._store.leave(self._node))
+            self._node = None
 
     def _wake(self) -> None:
         if self._dispatcher is not None:
@@ -246,16 +248,16 @@ class Scheduler:
             return
         bundler.busy = False
         try:
-            live = await self._command_link.run(self._store.figures())
+            live = await self._command_connection.run(self._store.figures())
             bundler.run_seconds = {queue: run_seconds(live, queue) for each in live for queue in each.get("run_s", ())}
         except Exception as error:  # noqa: BLE001 - a manually edited row must not stop claims
             log.warning("cannot read the durations of recent runs: %s", error)
 
     async def _sweep(self) -> None:
-        """Declares members with expired leases dead, and recovers the runs that have lost their worker or message."""
+        """Declares nodes with expired leases dead, and recovers the runs that have lost their worker or message."""
         while True:
             txn = self._store.sweep(self._settings.lease, self._depths.empty, self._settings.reconcile_after)
-            done = await tolerant(log, "sweep", self._link.run(txn)) or Swept()
+            done = await tolerant(log, "sweep", self._connection.run(txn)) or Swept()
             if done != Swept():
                 self._swept(done)
             # One sweep takes over only a limited number of the runs whose message no broker has confirmed. A switch to
@@ -266,7 +268,7 @@ class Scheduler:
     def _swept(self, done: Swept) -> None:
         log.warning(
             "sweep: dead processes %s; runs: %s requeued, %s adopted, %s without a message, %s cancelled, %s expired, %s dead",
-            done.dead_members,
+            done.dead_nodes,
             done.requeued,
             done.adopted,
             done.missing,
@@ -282,23 +284,25 @@ class Scheduler:
         self._wake()
 
     async def _publish(
-        self, what: str, publish: Callable[..., Awaitable[None]], member: int, dispatcher: Dispatcher
+        self, what: str, publish: Callable[..., Awaitable[None]], node: int, dispatcher: Dispatcher
     ) -> None:
         while True:
-            await tolerant(log, what, publish(self._store, self._command_link, self._publisher, member))
+            await tolerant(log, what, publish(self._store, self._command_connection, self._publisher, node))
             await dispatcher.pause(EVENT_SECONDS)
 
     async def _check_deadlines(self, dispatcher: Dispatcher) -> None:
         while True:
             await dispatcher.pause(DEADLINE_SECONDS)
             try:
-                await check_deadlines(self._store, self._command_link)
+                await check_deadlines(self._store, self._command_connection)
             except Exception as error:  # noqa: BLE001 - a manually edited row must not stop claims
                 log.warning("deadlines: %s", error)
 
-    async def _keep_house(self) -> None:
-        """Runs one round of housekeeping, on its own link to the store, so that its lock waits do not delay claims."""
-        work = self._store.keep_house(self._house_link, self._settings.history_keep, self._drop_queues)
+    async def _run_housekeeping(self) -> None:
+        """Runs one round of housekeeping, on its own connection to the store, so that its lock waits do not delay claims."""
+        work = self._store.run_housekeeping(
+            self._housekeeping_connection, self._settings.history_keep, self._drop_queues
+        )
         for line in await tolerant(log, "housekeeping", work) or ():
             log.info(line)
         await tolerant(log, "housekeeping", self._defaults.check())
@@ -327,16 +331,16 @@ class Scheduler:
         if self._dispatcher is not None:
             self._dispatcher.forget_declared()
 
-    def _figures(self, trust: Trust) -> Mapping[str, Any]:
-        """Returns the metrics for the member's row. The heartbeat thread calls this as well."""
+    def _figures(self, lease: Lease) -> Mapping[str, Any]:
+        """Returns the metrics for the node's row. The heartbeat thread calls this as well."""
         dispatcher = self._dispatcher
         self.stats.report(
             broker_care.problems(self._consumer, self._publisher),
-            lease=not trust.valid,
+            lease=not lease.valid,
             numbers_back=dispatcher is not None and dispatcher.numbers_back,
         )
         self.stats.set("queues", self._depths.figures())
-        self.stats.set("connections", self._links.most + 1)  # plus the connection for notifications
+        self.stats.set("connections", self._connections.most + 1)  # plus the connection for notifications
         self.stats.set("parked", self._depths.parked)
         self.stats.set("unconfirmed", dispatcher.unconfirmed if dispatcher else 0)
         return self.stats.to_json()

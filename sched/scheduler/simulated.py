@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 from rota.sched.scheduler import left_signals
 from rota.sched.scheduler.alerts import check_deadlines
 from rota.sched.scheduler.claims import scheduling_of, watermarks
@@ -13,19 +13,19 @@ from rota.sched.store.common.late_runs import next_check
 from rota.sched.store.common.needs.waiters import settle_all
 from rota.sched.store.common.urgent import due_lanes
 from rota.sched.store.transaction import Transaction, transaction
-from rota.sched.store.values import NewMember
+from rota.sched.store.values import NewNode
 lazy from rota.sched.client.client import Client
 lazy from rota.sched.model.attempts import Dispatch
 
 BATCH = 500
 """The most runs of one claim."""
 DEFAULTS = Settings()
-"""Simulated members ignore the environment."""
+"""Simulated nodes ignore the environment."""
 
 
 @dataclass(frozen=True, slots=True)
-class _DirectLink:
-    """An asyncio link that runs transactions on a synchronous client. Its coroutines never wait, so they need no event loop."""
+class _DirectConnection:
+    """An asyncio connection that runs transactions on a synchronous client. Its coroutines never wait, so they need no event loop."""
 
     client: Client
 
@@ -37,7 +37,7 @@ class _DirectLink:
 
 
 def _finish[T](coroutine: Coroutine[Any, Any, T]) -> T:
-    """Runs a coroutine that awaits only a `_DirectLink`."""
+    """Runs a coroutine that awaits only a `_DirectConnection`."""
     try:
         coroutine.send(None)
     except StopIteration as done:
@@ -51,17 +51,17 @@ class SimulatedScheduler:
     """A scheduler that has joined the store of `client`."""
 
     def __init__(self, client: Client) -> None:
-        self._run, self._store, self._link = client.run, client.store, _DirectLink(client)
+        self._run, self._store, self._connection = client.run, client.store, _DirectConnection(client)
         self.scheduling = scheduling_of(self._store)
-        self.member = self._run(self._store.join(NewMember("scheduler", "sandbox", 0, "0")))
+        self.node = self._run(self._store.join(NewNode("scheduler", "sandbox", 0, "0")))
 
     def claim(self) -> Sequence[Dispatch]:
         """Returns some runs to publish. Empty if nothing is due."""
         while True:
-            claimed = self._run(self.scheduling.claim(self.member, (), BATCH))
+            claimed = self._run(self.scheduling.claim(self.node, (), BATCH))
             found = list(claimed.dispatches)
             if claimed.firing:
-                found += self._run(self.scheduling.fire(self.member, BATCH)).dispatches
+                found += self._run(self.scheduling.fire(self.node, BATCH)).dispatches
             if found or (claimed.wait and not (self._settle_waiters() or self._pass_signals_on())):
                 return found
 
@@ -75,21 +75,21 @@ class SimulatedScheduler:
         Recording how a needed job has ended also counts as a change. The store may notice at that point that another
         needed job was redriven, and only a further call reads that job's new outcome.
         """
-        done = _finish(settle_all(self._store, self._link))
+        done = _finish(settle_all(self._store, self._connection))
         return bool(done.released or done.cancelled or done.noted)
 
     def _pass_signals_on(self) -> bool:
         """Starts jobs for the signals that ended jobs have left. Returns whether it has passed on any."""
-        step = _finish(left_signals.step(self._store, self._link, None))
+        step = _finish(left_signals.step(self._store, self._connection, None))
         while step.after and not step.passed:
-            step = _finish(left_signals.step(self._store, self._link, step.after))
+            step = _finish(left_signals.step(self._store, self._connection, step.after))
         return step.passed
 
     def beat(self) -> None:
-        self._run(self._store.beat(self.member, watermarks(self.scheduling, self.member)))
+        self._run(self._store.beat(self.node, watermarks(self.scheduling, self.node)))
 
     def leave(self) -> None:
-        self._run(self._store.leave(self.member))
+        self._run(self._store.leave(self.node))
 
     def sweep(self) -> None:
         """Recovers the runs of workers that are gone, and ends those that have expired."""
@@ -103,12 +103,12 @@ class SimulatedScheduler:
     def check_deadlines(self) -> None:
         """Submits the alerts for late runs and overdue schedules."""
         self.beat()
-        _finish(check_deadlines(self._store, self._link))
+        _finish(check_deadlines(self._store, self._connection))
 
-    def keep_house(self, keep: float | None = None) -> None:
+    def run_housekeeping(self, keep: float | None = None) -> None:
         """Finds overdue schedules, and drops expired keys and the history that is older than `keep` seconds."""
         self.beat()
-        _finish(self._store.keep_house(self._link, keep, _drop_no_queue))
+        _finish(self._store.run_housekeeping(self._connection, keep, _drop_no_queue))
 
 
 async def _drop_no_queue(_: Sequence[str]) -> Sequence[str]:

@@ -1,6 +1,6 @@
 """Decides when a scheduler polls the jobs that wait for other jobs (`sched/store/common/needs/waiters.py`).
 
-A *waiter* is a job that needs other jobs to end first. These jobs are the *members* of its batch. An *edge* links a
+A *waiter* is a job that needs other jobs to end first. These jobs are the *members* of its batch. An *edge* connections a
 waiter to one member, and is *open* until the member's outcome is recorded. A *look* is a poll of a waiter's open edges.
 
 Workers do not report the end of a member, so a member costs them no more than any other job. Instead, a scheduler
@@ -19,12 +19,12 @@ import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 
-from rota.sched.member.lifecycle import set_within, until_first
 from rota.sched.model.needs import ADDED, OpenEdge
+from rota.sched.node.lifecycle import set_within, until_first
 from rota.sched.store.common.needs import waiters as edges
 lazy from rota.sched.model.attempts import Dispatch
-lazy from rota.sched.store.common.needs.waiters import Place, Settled
-lazy from rota.sched.store.protocol import AsyncLink, Store
+lazy from rota.sched.store.common.needs.waiters import EdgeKey, Settled
+lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 
 log = logging.getLogger(__name__)
 
@@ -67,8 +67,8 @@ def pause_for(age: float, watched: int, open_edges: int) -> float:
 class Waiters:
     """Watches and scans waiters for one scheduler. Calls `settled` whenever waiters become due or are cancelled."""
 
-    def __init__(self, store: Store, link: AsyncLink, settled: Callable[[Settled], None]) -> None:
-        self._store, self._link, self._settled = store, link, settled
+    def __init__(self, store: Store, connection: AsyncStoreConnection, settled: Callable[[Settled], None]) -> None:
+        self._store, self._connection, self._settled = store, connection, settled
         self._any = True
         """Whether the store may have an open edge. If not, `dispatched` skips the search for waiters."""
         self._left: list[str] = []
@@ -140,7 +140,7 @@ class Waiters:
         """Polls the waiters that are due for it. Returns their number, plus the number of newly dispatched jobs."""
         left, self._left = self._left, []
         if left:
-            self.watch(await self._link.run(edges.waiting_for(self._store, left)))
+            self.watch(await self._connection.run(edges.waiting_for(self._store, left)))
         due, now = list[str](), time.monotonic()
         while self._heap and self._heap[0][0] <= now and len(due) < AT_ONCE:
             at, waiter = heapq.heappop(self._heap)
@@ -152,7 +152,7 @@ class Waiters:
                 await self._advance(waiter)
             if small := [waiter for waiter in due if waiter not in self._at]:
                 each = edges.PAGE // len(small)
-                await self._act(await self._link.run(edges.poll(self._store, small, each)), each)
+                await self._act(await self._connection.run(edges.poll(self._store, small, each)), each)
         finally:
             for waiter in due:
                 if waiter not in self._at:
@@ -163,7 +163,7 @@ class Waiters:
     async def _advance(self, waiter: str) -> None:
         """Records the ended members in one page of a large batch. If there were many, schedules the next poll."""
         self._large.remove(waiter)
-        done = self._tell(await self._link.run(edges.advance(self._store, waiter)))
+        done = self._tell(await self._connection.run(edges.advance(self._store, waiter)))
         if done.noted >= LARGE and not done.released:
             self._large.add(waiter)
             self._plan(waiter, time.monotonic(), None if done.noted > FULL * edges.PAGE else 0.0, edges.PAGE)
@@ -184,9 +184,9 @@ class Waiters:
         each: the most edges that were read for one waiter.
         """
         ended = [edge for edge in found if edge.ended]
-        done = self._tell(await self._link.run(edges.settle(self._store, ended))) if ended else edges.Settled()
+        done = self._tell(await self._connection.run(edges.settle(self._store, ended))) if ended else edges.Settled()
         if dead := edges.blocking(found):
-            self._tell(await self._link.run(edges.unblock(self._store, dead)))
+            self._tell(await self._connection.run(edges.unblock(self._store, dead)))
         soonest: dict[str, float] = {}
         for edge in found:
             if (seconds := 0.0 if edge.ended else edge.seconds) is not None:
@@ -208,14 +208,14 @@ class Waiters:
         The first scan takes only short pauses, because the watch list of the previous scheduler is lost. The pause is
         also short after a step that has found ended members.
         """
-        after: Place | None = None
+        after: EdgeKey | None = None
         first = True
         while True:
             began, worked = time.monotonic(), False
             try:
                 if after is not None and not first:
-                    await self._act(await self._link.run(edges.scan(self._store, None, LATEST)), LATEST)
-                found = await self._link.run(edges.scan(self._store, after or edges.START))
+                    await self._act(await self._connection.run(edges.scan(self._store, None, LATEST)), LATEST)
+                found = await self._connection.run(edges.scan(self._store, after or edges.START))
                 self._any = bool(found or after or self._since)
                 after = edges.next_place(found)
                 worked = await self._act([edge for edge in found if edge.waiter not in self._large], edges.PAGE)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import NotFound
 from rota.sched.model.waits import waits_for
-from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.transaction import Queries, Transaction, transaction
 lazy from rota.sched.base.check import Check
 lazy from rota.sched.model.edits import Change
 lazy from rota.sched.model.limits import LimitChange
@@ -40,7 +40,7 @@ class BaseStore(_Checked):
         return None
 
     @transaction()
-    def change[T](self, target: str, change: Change[T]) -> Steps[T]:
+    def change[T](self, target: str, change: Change[T]) -> Queries[T]:
         answer: T = yield from carry_out(self, target, change)
         return answer
 
@@ -50,7 +50,7 @@ class BaseStore(_Checked):
         return txn
 
     @transaction()
-    def retry_now(self, job_id: str, begun: Mapping[str, str | None], *, repeated: bool = False) -> Steps[list[str]]:
+    def retry_now(self, job_id: str, begun: Mapping[str, str | None], *, repeated: bool = False) -> Queries[list[str]]:
         """Makes retrying runs of a job due now, and returns their ticks (the times that identify the runs).
 
         begun: the `begun_at` of each run by its tick. A run that has begun again since stays as it is.
@@ -61,11 +61,11 @@ class BaseStore(_Checked):
         return list(begun) if repeated else ticks
 
     @transaction(reads=True)
-    def described(self, rows: Sequence[Row]) -> Steps[list[Row]]:
+    def described(self, rows: Sequence[Row]) -> Queries[list[Row]]:
         return (yield from describe(self, rows))
 
     @transaction()
-    def limits(self, change: LimitChange | None = None) -> Steps[list[Row]]:
+    def limits(self, change: LimitChange | None = None) -> Queries[list[Row]]:
         return (yield from carry_out_limit(self, change))
 
     def borrowed_limits(self, change: LimitChange) -> Transaction[list[Row]]:
@@ -73,11 +73,11 @@ class BaseStore(_Checked):
         return self.limits(change)
 
     @transaction()
-    def handlers(self, names: Sequence[str] | None = None) -> Steps[dict[str, HandlerRow]]:
+    def handlers(self, names: Sequence[str] | None = None) -> Queries[dict[str, HandlerRow]]:
         return (yield from self.known_handlers(names))
 
     @transaction(reads=True)
-    def show(self, job: str, tick: str | None = None, past: int = 20) -> Steps[JobView]:
+    def show(self, job: str, tick: str | None = None, past: int = 20) -> Queries[JobView]:
         job_id = yield from find_job(self, job)
         which = Filter(job=job_id, tick=tick, limit=None)
         jobs = yield from first_whole(self, "job", which)
@@ -96,14 +96,14 @@ class BaseStore(_Checked):
         return self._announce(None, handlers, queues)
 
     def declare(
-        self, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
+        self, node: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
     ) -> Transaction[list[Clash]]:
-        return self._announce([] if member is None else [member], handlers, queues)
+        return self._announce([] if node is None else [node], handlers, queues)
 
     @transaction()
     def _announce(
-        self, members: list[int] | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
-    ) -> Steps[list[Clash]]:
-        yield from announce_handlers(self, handlers, members, lambda rows: self.write_handlers(rows, queues), queues)
+        self, nodes: list[int] | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
+    ) -> Queries[list[Clash]]:
+        yield from announce_handlers(self, handlers, nodes, lambda rows: self.write_handlers(rows, queues), queues)
         names = {handler.name for handler in handlers}
         return [clash for clash in (yield from self.clashes_now()) if clash.handler in names]

@@ -10,8 +10,8 @@ lazy from rota.sched.model.attempts import End, Standing
 lazy from rota.sched.model.backfill import Fill, Recorded
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.model.names import Clash, HandlerRow
-lazy from rota.sched.model.streams import Batch, Entry, Page, Place, Total
-lazy from rota.sched.store.transaction import Steps, Transaction
+lazy from rota.sched.model.streams import Batch, Entry, Page, StreamPosition, Total
+lazy from rota.sched.store.transaction import Queries, Transaction
 lazy from rota.sched.store.user_writes import Patience, Write
 lazy from rota.sched.store.values import Event, EventView, Recipient
 lazy from rota.sched.store.views import Check, RowKind
@@ -50,7 +50,7 @@ class Features(Protocol):
 
     # Supports `Client.retry`.
 
-    def hasten(self, job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
+    def hasten(self, job_id: str, begun: Mapping[str, str | None]) -> Queries[list[str]]:
         """Makes retrying runs of a job due now (`Run.hastened`), wakes a scheduler, and returns their ticks.
 
         begun: the `begun_at` of each run by its tick. A run that has begun again since stays as it is.
@@ -61,24 +61,24 @@ class Features(Protocol):
     def tenants(self, kind: RowKind, most: int) -> Transaction[list[str]]:
         """Up to `most` distinct tenants that have rows of a kind, as suggestions for a filter."""
 
-    def keys_of(self, ids: Sequence[str]) -> Steps[dict[str, str]]:
+    def keys_of(self, ids: Sequence[str]) -> Queries[dict[str, str]]:
         """The idempotency keys of these jobs by id, as far as a bounded search finds them."""
 
     # Supports backfills (`sched/store/common/backfill.py`).
     #
     # The store's claims also have to let a schedule's regular and backfilled runs take turns (`planning.Beside`).
 
-    def recorded(self, job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[Recorded]]:
+    def recorded(self, job_id: str, first: str, last: str, *, glance: bool) -> Queries[list[Recorded]]:
         """The runs of a job from tick `first` to `last`, all read in one snapshot.
 
         The result also has the last series of skipped ticks that begins before `first`, because that series may reach
         into the range. With `glance`, the store may leave out the runs that ended before `first`.
         """
 
-    def kept_seconds(self) -> Steps[float | None]:
+    def kept_seconds(self) -> Queries[float | None]:
         """The age in seconds up to which the store still has every ended run. None if it has never dropped any."""
 
-    def add_fills(self, job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:
+    def add_fills(self, job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Queries[None]:
         """Adds runs to a locked schedule, and wakes the schedulers. They dispatch each run at its `ready_at`."""
 
     # Notifies clients when a run ends.
@@ -100,7 +100,7 @@ class Features(Protocol):
     def stream_entries(self, key: RunKey, sources: Sequence[str]) -> Transaction[list[Entry]]:
         """The values and marks of these sources, in their order."""
 
-    def stream_pages(self, places: Sequence[Place], most: int) -> Transaction[list[Page]]:
+    def stream_pages(self, places: Sequence[StreamPosition], most: int) -> Transaction[list[Page]]:
         """A page of at most `most` items for each place."""
 
     # The store of a sandbox, which is a temporary file and never a database of the application.
@@ -118,41 +118,41 @@ class Features(Protocol):
     # Combines the limits that all live workers declare, and applies the strictest value of each.
 
     def declare(
-        self, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
+        self, node: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
     ) -> Transaction[list[Clash]]:
-        """Like `announce`, but the limits count while this worker is live. `member` is None before it has joined."""
+        """Like `announce`, but the limits count while this worker is live. `node` is None before it has joined."""
 
-    # The figures that live members report, such as how long runs take.
+    # The figures that live nodes report, such as how long runs take.
 
     def figures(self) -> Transaction[list[Mapping[str, Any]]]:
-        """The `stats` of the live members' last heartbeats. The caller needs only `run_s`."""
+        """The `stats` of the live nodes' last heartbeats. The caller needs only `run_s`."""
 
-    def live_members(self) -> Steps[list[Any]]:
-        """The kind, host, pid and version of each live member."""
+    def live_nodes(self) -> Queries[list[Any]]:
+        """The kind, host, pid and version of each live node."""
 
     # Short-lived messages between the processes of another framework, such as its commands, replies and events.
     #
-    # A mailbox expires at the end of its lease, together with its messages (*letters*). A letter is delivered at most
+    # A mailbox expires at the end of its lease, together with its messages. A message is delivered at most
     # once.
 
     def keep_mailbox(self, name: str, bindings: Sequence[Binding], seconds: float) -> Transaction[None]:
         """Creates a mailbox or renews it, for `seconds` from now, and adds bindings to it. Deletes some mailboxes whose lease has ended."""
 
     def drop_mailbox(self, name: str) -> Transaction[None]:
-        """Deletes a mailbox with its letters."""
+        """Deletes a mailbox with its messages."""
 
     def post(self, exchange: str, fits: Callable[[str], bool] | str, body: str, seconds: float) -> Transaction[int]:
-        """Puts a letter, which expires after `seconds`, into live mailboxes. Returns the number of these mailboxes.
+        """Puts a message, which expires after `seconds`, into live mailboxes. Returns the number of these mailboxes.
 
-        fits: a function that takes the key of a binding to `exchange`, and says whether its mailbox gets the letter. If
+        fits: a function that takes the key of a binding to `exchange`, and says whether its mailbox gets the message. If
         `exchange` is empty, `fits` is the name of one mailbox.
         """
 
-    def take_letters(self, names: Sequence[str], most: int) -> Transaction[list[tuple[str, str]]]:
-        """Deletes and returns the oldest letters of these mailboxes, in order, each as its mailbox and its body."""
+    def take_messages(self, names: Sequence[str], most: int) -> Transaction[list[tuple[str, str]]]:
+        """Deletes and returns the oldest messages of these mailboxes, in order, each as its mailbox and its body."""
 
-    def count_letters(self, name: str) -> Transaction[int]:
-        """The number of letters in a mailbox."""
+    def count_messages(self, name: str) -> Transaction[int]:
+        """The number of messages in a mailbox."""
 
     def queue_length(self, queue: str) -> Transaction[int]:
         """The number of due jobs and of runs in a queue that wait for their start. Delays and retries that lie ahead do not count."""
@@ -174,7 +174,7 @@ class Features(Protocol):
     #
     # Otherwise two large submits with the same keys in different orders can deadlock.
 
-    def reserve_keys(self, jobs: Sequence[NewJob]) -> Steps[None]:
+    def reserve_keys(self, jobs: Sequence[NewJob]) -> Queries[None]:
         """Locks the keys of these jobs, whether they are in use or not, in the order in which every submit locks keys."""
 
     # Lets a transaction fail instead of waiting for a lock.
@@ -200,7 +200,7 @@ class Features(Protocol):
     def events(self, switch: Mapping[str, bool] | None = None) -> Transaction[EventView]:
         """Switches types of events on or off. Returns the state of each type, and how many events wait."""
 
-    def next_events(self, member: int, published: Sequence[int] = ()) -> Transaction[list[Event]]:
+    def next_events(self, node: int, published: Sequence[int] = ()) -> Transaction[list[Event]]:
         """Deletes `published` events, given by number, and returns the next ones, the oldest first.
 
         One scheduler publishes all events. For the others, this returns none.
@@ -211,7 +211,7 @@ class Features(Protocol):
     def keep_recipients(self, kept: Sequence[Recipient], forgotten: Sequence[str] = ()) -> Transaction[None]:
         """Stores or replaces `kept`, each due after its pause. Deletes `forgotten`, given by id."""
 
-    def due_recipients(self, member: int, most: int) -> Transaction[list[Recipient]]:
+    def due_recipients(self, node: int, most: int) -> Transaction[list[Recipient]]:
         """Up to `most` due recipients, if this scheduler publishes the events. Those whose job has just ended come first, with no pause."""
 
     # Transactions that the store shares with the user's code: `ctx.transaction()`, `ctx.write` and `submit(connection=...)`.
@@ -225,7 +225,7 @@ class Features(Protocol):
     def async_engine(self, purpose: str, size: int) -> AsyncEngine:
         """The asyncio twin of `engine`."""
 
-    def seal(self, connection: sa.Connection) -> AbstractContextManager[None]:
+    def forbid_commit(self, connection: sa.Connection) -> AbstractContextManager[None]:
         """Keeps a handler from ending the transaction on `connection` with SQL text, or through the driver.
 
         The connection comes from `engine`, or is the synchronous side of one from `async_engine`. The transaction may commit at the end

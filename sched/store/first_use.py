@@ -21,7 +21,7 @@ DEFERRED = (
         f"store.common.{name}"
         for name in ("calendars", "sweep_calendars", "tenant_store", "upsert", "watches", "late_lists")
     ),
-    *(f"store.common.limits.{name}" for name in ("declarations", "find_turns", "pauses")),
+    *(f"store.common.limits.{name}" for name in ("declarations", "next_starts", "pauses")),
     "timing.hours",
 )
 """The modules that `load_all` imports.

@@ -14,8 +14,8 @@ from rota.sched.model.attempts import Dispatch
 from rota.sched.store.protocol import Store
 from rota.sched.store.values import Fired
 lazy from rota.sched.model.urgent import Rooms
-lazy from rota.sched.store.common.limits.find_turns import Bookmarks
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.common.limits.next_starts import Bookmarks
+lazy from rota.sched.store.transaction import Queries
 
 START = datetime.min.replace(tzinfo=UTC)
 """The watermark of a lane that is read from its start."""
@@ -23,15 +23,15 @@ START = datetime.min.replace(tzinfo=UTC)
 Lane = tuple[int, str]
 
 
-def share(member: int, schedulers: Sequence[int]) -> list[int]:
+def share(node: int, schedulers: Sequence[int]) -> list[int]:
     """The partitions of a scheduler: every n-th, if n schedulers are live.
 
     Schedulers may disagree for a moment, and then claim from the same partitions. That is safe, because each claim locks its
     rows and skips locked ones.
     """
-    if member not in schedulers:
+    if node not in schedulers:
         return []
-    return list(range(sorted(schedulers).index(member), PARTITIONS, len(schedulers)))
+    return list(range(sorted(schedulers).index(node), PARTITIONS, len(schedulers)))
 
 
 class Walk(NamedTuple):
@@ -149,53 +149,53 @@ class Hint(NamedTuple):
 class LaneStore(Store, Protocol):
     """A store with `has_lanes`.
 
-    `parts` are the partitions of the scheduler `member`. `poll`, both takes and `advance_schedules` raise Superseded if
+    `parts` are the partitions of the scheduler `node`. `poll`, both takes and `advance_schedules` raise Superseded if
     that scheduler is no longer live.
     """
 
-    def give_turns(self, parts: Sequence[int], closed: Collection[str]) -> Steps[list[Hint]]:
+    def give_turns(self, parts: Sequence[int], closed: Collection[str]) -> Queries[list[Hint]]:
         """Makes the next job of each changed order key due. A hint of the kind `turns` means that more keys are left."""
 
     def probe(
         self, parts: Sequence[int], queues: Sequence[str], lows: Sequence[datetime], ready_lows: Sequence[datetime]
-    ) -> Steps[tuple[datetime, list[str]]]:
+    ) -> Queries[tuple[datetime, list[str]]]:
         """Returns the store's time, and those queues that have a job or a ready run that is due within a minute."""
 
     def poll(  # noqa: PLR0913 - one statement
         self,
-        member: int,
+        node: int,
         parts: Sequence[int],
         due: Walk,
         ready_lows: Sequence[datetime],
         schedules: Walk,
         *,
         asleep: bool,
-    ) -> Steps[Poll]:
+    ) -> Queries[Poll]:
         """Finds out what is due in these lanes, and stores whether the scheduler is asleep. Clients notify it only then."""
 
-    def take_jobs(self, member: int, walk: Walk, most: Most, roomy: Collection[str], *, limits: bool) -> Steps[Taken]:
+    def take_jobs(self, node: int, walk: Walk, most: Most, roomy: Collection[str], *, limits: bool) -> Queries[Taken]:
         """Turns due jobs into runs. Holds each that has a limit outside of `roomy`.
 
         Without `limits`, it is faster, but takes nothing if the store has a limit.
         """
 
-    def take_ready(self, member: int, walk: Walk, most: Most) -> Steps[Taken]:
+    def take_ready(self, node: int, walk: Walk, most: Most) -> Queries[Taken]:
         """Gives ready runs new dispatch numbers, or holds them if they have limits."""
 
-    def take_urgent(self, member: int, rooms: Rooms, *, ready: bool) -> Steps[Taken]:
+    def take_urgent(self, node: int, rooms: Rooms, *, ready: bool) -> Queries[Taken]:
         """Like `take_jobs` or `take_ready` for urgent lanes, in all partitions."""
 
-    def advance_urgent(self, member: int, rooms: Rooms) -> Steps[Advanced]:
+    def advance_urgent(self, node: int, rooms: Rooms) -> Queries[Advanced]:
         """Like `advance_schedules` for urgent lanes, in all partitions."""
 
     def admit(
-        self, member: int, bookmarks: Bookmarks, queues: Collection[str], now: datetime, most: int
-    ) -> Steps[Admitted]:
+        self, node: int, bookmarks: Bookmarks, queues: Collection[str], now: datetime, most: int
+    ) -> Queries[Admitted]:
         """Starts held runs whose limits have room. `now` is the result of `lock_turns`."""
 
     def advance_schedules(
-        self, member: int, parts: Sequence[int], walk: Walk, limit: int, *, any_free: bool
-    ) -> Steps[Advanced]:
+        self, node: int, parts: Sequence[int], walk: Walk, limit: int, *, any_free: bool
+    ) -> Queries[Advanced]:
         """Turns the ticks of up to `limit` due schedules into runs, or skips them. `any_free` is that of the latest poll."""
 
     async def follow(

@@ -3,11 +3,11 @@
 A store starts from `BaseStore` (base.py). That class has the calls that are the same in every store. statements.py lists the
 smaller operations from which the rules in `common` build the other calls, and features.py has the calls of single features.
 
-Each method is one transaction. It returns a `Transaction`, which does nothing until a *link* (a connection) runs it and
+Each method is one transaction. It returns a `Transaction`, which does nothing until a *connection* (a connection) runs it and
 then takes effect as a whole or not at all. Writes that must be atomic therefore share a method. Methods take and return
 batches. All times come from the store's clock.
 
-The docstring of the package defines terms such as member, tick and fence.
+The docstring of the package defines terms such as node, tick and fence.
 
 **Zero rows have a meaning**, and each method documents its own. A conditional write returns exactly the rows that it wrote. If
 a key is missing, its row was gone or had another state or fence. That is not an error, and never a reason to acknowledge a
@@ -33,8 +33,8 @@ lazy from rota.sched.model.job import JobRef, NewJob
 lazy from rota.sched.model.limits import LimitChange
 lazy from rota.sched.model.names import Clash, HandlerRow
 lazy from rota.sched.store.status import StatusView
-lazy from rota.sched.store.transaction import Steps, Transaction
-lazy from rota.sched.store.values import Claimed, Fired, NewMember, Swept
+lazy from rota.sched.store.transaction import Queries, Transaction
+lazy from rota.sched.store.values import Claimed, Fired, NewNode, Swept
 lazy from rota.sched.store.views import Check, Filter, JobView, Page, Row, RowKind
 
 DropQueues = Callable[[Sequence[str]], Awaitable[Sequence[str]]]
@@ -44,12 +44,12 @@ Returns the names that the broker no longer has, including those that it never h
 """
 
 PATIENCE = 40.0
-"""The default time limit of a transaction on a link, in seconds. The store cancels its own statements earlier."""
+"""The default time limit of a transaction on a connection, in seconds. The store cancels its own statements earlier."""
 MAX_PAUSE = 5.0
 """The longest time between two queries of a scheduler for due jobs, in seconds."""
 
 
-class SyncLink(Protocol):
+class StoreConnection(Protocol):
     """A connection that runs one transaction at a time. Do not share it between threads."""
 
     def run[T](self, txn: Transaction[T]) -> T:
@@ -62,8 +62,8 @@ class SyncLink(Protocol):
         """Closes the connection. The next `run` opens it again."""
 
 
-class AsyncLink(Protocol):
-    """The asyncio twin of SyncLink. Tasks can share it: their transactions run one after the other."""
+class AsyncStoreConnection(Protocol):
+    """The asyncio twin of StoreConnection. Tasks can share it: their transactions run one after the other."""
 
     async def run[T](self, txn: Transaction[T]) -> T:
         """Runs a transaction and commits it.
@@ -138,18 +138,18 @@ class DeadSet(Protocol):
 class Scheduling(Protocol):
     """A scheduler's transactions, which turn due jobs into runs to publish.
 
-    Both transactions raise Superseded if the member is no longer live. If a response is lost, the scheduler does not
+    Both transactions raise Superseded if the node is no longer live. If a response is lost, the scheduler does not
     know which runs it has to publish. It must join again under a new id, so that `sweep` recovers those runs.
     """
 
-    def claim(self, member: int, closed: Collection[str], limit: int) -> Transaction[Claimed]:
+    def claim(self, node: int, closed: Collection[str], limit: int) -> Transaction[Claimed]:
         """Turns due one-off jobs into runs, and gives new dispatch numbers to runs that need a new message.
 
         Takes at most `limit` in total. Runs that have limits are held. Skips the `closed` queues, which already have as
         many published runs as their cap allows, except for their urgent jobs (`sched/model/urgent.py`).
         """
 
-    def fire(self, member: int, limit: int) -> Transaction[Fired]:
+    def fire(self, node: int, limit: int) -> Transaction[Fired]:
         """Advances up to `limit` due schedules: their ticks become runs or are skipped. Also starts held runs whose limits have room."""
 
     async def listen(self, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
@@ -163,12 +163,12 @@ class Scheduling(Protocol):
 class Working(Protocol):
     """A worker's transactions, which begin attempts and store their ends. A write needs the attempt's current fence."""
 
-    def holds(self, key: RunKey, fence: int) -> Steps[bool]:
+    def holds(self, key: RunKey, fence: int) -> Queries[bool]:
         """Whether the run is still running under this fence."""
 
     def begin(
         self,
-        member: int,
+        node: int,
         refs: Sequence[tuple[RunKey, int]],
         handlers: Collection[str] | None = None,
         unknown_after: float = 3600.0,
@@ -178,7 +178,7 @@ class Working(Protocol):
         """Begins runs if the worker has their handler. `refs` are (key, dispatch number), with each key once. `handlers` None means all.
 
         Ends runs that are too late to begin, and runs whose handler no worker has had for `unknown_after` seconds. Raises
-        Superseded if the worker is no longer a live member.
+        Superseded if the worker is no longer a live node.
 
         If `suspects` is False, the store refuses and marks runs that have lost two workers, so that the worker can run them alone.
 
@@ -207,7 +207,7 @@ class Working(Protocol):
 
     def compare(
         self,
-        member: int,
+        node: int,
         executing: Collection[tuple[RunKey, int]],
         doubtful: Collection[RunKey] = (),
         progress: Sequence[End] = (),
@@ -219,27 +219,27 @@ class Working(Protocol):
         """
 
 
-class Membership(Protocol):
+class Registration(Protocol):
     """The scheduler and worker processes."""
 
-    def join(self, new: NewMember) -> Transaction[int]:
-        """Adds a process as a live member and returns its new id."""
+    def join(self, new: NewNode) -> Transaction[int]:
+        """Adds a process as a live node and returns its new id."""
 
-    def beat(self, member: int, stats: Mapping[str, Any], watermark: int | None = None) -> Transaction[str | None]:
+    def beat(self, node: int, stats: Mapping[str, Any], watermark: int | None = None) -> Transaction[str | None]:
         """Records a heartbeat, and adds the day to `stats`. Returns the store's time (RFC 3339, UTC).
 
         watermark: the dispatch number up to which the broker has confirmed all messages of this scheduler.
 
-        Returns None if the member is no longer live. It must then drop all its work and join under a new id.
+        Returns None if the node is no longer live. It must then drop all its work and join under a new id.
         """
 
     def leave(
-        self, member: int, stats: Mapping[str, Any] | None = None, watermark: int | None = None
+        self, node: int, stats: Mapping[str, Any] | None = None, watermark: int | None = None
     ) -> Transaction[None]:
         """Ends a membership. Does nothing if it has ended already."""
 
     def identity(self) -> Transaction[str]:
-        """The store's unique and permanent id. Members read it first, so it raises NotMigrated if they cannot use the schema."""
+        """The store's unique and permanent id. Nodes read it first, so it raises NotMigrated if they cannot use the schema."""
 
 
 class Names(Protocol):
@@ -260,11 +260,11 @@ class Duties(Protocol):
     """Background work that one scheduler does for all."""
 
     def sweep(self, lease: float, empty: Sequence[str], after: float) -> Transaction[Swept]:
-        """Declares members dead that sent no heartbeat for `lease` seconds, and recovers runs that lost their worker or message.
+        """Declares nodes dead that sent no heartbeat for `lease` seconds, and recovers runs that lost their worker or message.
 
         `empty` lists the queues in which the broker has no message. `after` is the longest time, in seconds, that a message
         normally takes until its run begins. Concurrent sweeps are safe. If the last sweep was more than a lease ago, all live
-        members get a new lease. A shorter gap between sweeps uses up at most half of `lease`. A member that has joined with a
+        nodes get a new lease. A shorter gap between sweeps uses up at most half of `lease`. A node that has joined with a
         longer lease keeps that one.
         """
 
@@ -274,12 +274,14 @@ class Duties(Protocol):
         Skips runs that have ended, are running, or have a newer dispatch number.
         """
 
-    async def keep_house(self, link: AsyncLink, keep: float | None, drop: DropQueues) -> list[str]:
+    async def run_housekeeping(
+        self, connection: AsyncStoreConnection, keep: float | None, drop: DropQueues
+    ) -> list[str]:
         """Does periodic maintenance, such as dropping history that ended more than `keep` seconds ago. Returns log lines.
 
         It stores `keep`. None stands for the stored value, or else `HISTORY_SECONDS`, and never overrides another scheduler's value.
         Before that, it finds the schedules that are overdue (`rota.sched.store.common.overdue`).
-        Runs several transactions on `link` and may take minutes. Concurrent calls are safe.
+        Runs several transactions on `connection` and may take minutes. Concurrent calls are safe.
         """
 
 
@@ -299,7 +301,7 @@ class Reading(Protocol):
         """Adds to the rows of a list the names or keys of their jobs, and to each held run the limit that it waits for."""
 
     def status(self) -> Transaction[StatusView]:
-        """A summary of the whole system. Ended runs, lags and the broker's queues come from the figures that members report."""
+        """A summary of the whole system. Ended runs, lags and the broker's queues come from the figures that nodes report."""
 
     def checkup(self, seen: int = 0, *, renumber: bool = False) -> Transaction[list[Check]]:
         """Checks the store's health for `rota doctor`. If the schema has another version, returns only the check `store`.
@@ -310,8 +312,8 @@ class Reading(Protocol):
         """
 
 
-class Store(Requests, DeadSet, Working, Membership, Names, Duties, Reading, Features, Statements, Protocol):
-    """The roles, the links that run their transactions, and schema migrations.
+class Store(Requests, DeadSet, Working, Registration, Names, Duties, Reading, Features, Statements, Protocol):
+    """The roles, the connections that run their transactions, and schema migrations.
 
     A store also implements `Scheduling`, unless it has lanes.
     """
@@ -325,11 +327,11 @@ class Store(Requests, DeadSet, Working, Membership, Names, Duties, Reading, Feat
     def masked_url(self) -> str:
         """The URL without its password, for people and logs."""
 
-    def link(self, purpose: str, seconds: float = PATIENCE) -> SyncLink:
+    def connection(self, purpose: str, seconds: float = PATIENCE) -> StoreConnection:
         """A new connection, opened at first use. It gives up a transaction after `seconds`."""
 
-    def async_link(self, purpose: str, seconds: float = PATIENCE) -> AsyncLink:
-        """The asyncio twin of `link`."""
+    def async_connection(self, purpose: str, seconds: float = PATIENCE) -> AsyncStoreConnection:
+        """The asyncio twin of `connection`."""
 
     def migrate(self) -> str:
         """Upgrades the schema under a lock, and returns its version. Idempotent, and safe to run on many hosts at once."""
@@ -338,4 +340,4 @@ class Store(Requests, DeadSet, Working, Membership, Names, Duties, Reading, Feat
         """The statements that `migrate` would run on an empty store."""
 
     def close(self) -> None:
-        """Releases what the store itself holds. Callers close the links and engines that they opened."""
+        """Releases what the store itself holds. Callers close the connections and engines that they opened."""

@@ -1,6 +1,6 @@
 """Builds the status summary. It does no I/O.
 
-It combines the store's own counts with the figures that *members* (schedulers and workers) send with their heartbeats.
+It combines the store's own counts with the figures that *nodes* (schedulers and workers) send with their heartbeats.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -125,9 +125,9 @@ DEGRADED = {
 class StatusView:
     """The status of the whole system, as `rota status --json` prints it.
 
-    members: live and silent members (see `member_state`). All other figures count only live ones.
+    members: live and silent nodes (see `node_state`). All other figures count only live ones.
     runs: live runs by state.
-    ended: runs that ended since midnight UTC, by outcome. Like all counters of members, it misses the work that a killed member
+    ended: runs that ended since midnight UTC, by outcome. Like all counters of nodes, it misses the work that a killed node
     did after its last heartbeat.
     returned: attempts after which the run continues: retry, snooze, release.
     superseded: writes that were refused because the attempt had lost its run.
@@ -141,8 +141,8 @@ class StatusView:
     limits: all limits, with the number of their active and held runs.
     hour: the last hour, minute by minute (`rota.sched.model.metrics.last_hour`).
     history: how long a day is kept (`keep_s`), the `oldest` day, and the days that are `late`.
-    causes: what a member has said about a code in `degraded`, or the queues, order keys or days that have the problem.
-    broker: the broker that the latest member has used. Only a Postgres store knows it.
+    causes: what a node has said about a code in `degraded`, or the queues, order keys or days that have the problem.
+    broker: the broker that the latest node has used. Only a Postgres store knows it.
     blocked_keys: the `count` of the order keys that dead jobs block, which stops at 1,001. `longest` has up to 20 with long lines, each
     with its `order_key`, the `job_id` of the dead job, and the number of jobs `behind` it. Numbers above 1,000 are estimates.
     stuck_keys: the 20 order keys whose first job has been stuck longest, each with its `order_key`, that job's `job_id`, `why` it is
@@ -178,7 +178,7 @@ class StatusView:
     late: list[Row] = field(default_factory=list)
 
     def problem(self, code: str) -> tuple[str, str]:
-        """The meaning of a code in `degraded`, with its cause if a member has named one, and the remedy."""
+        """The meaning of a code in `degraded`, with its cause if a node has named one, and the remedy."""
         meaning, remedy = DEGRADED.get(code, ("a scheduler or worker reports this problem", "see its log"))
         return f"{meaning} ({self.causes[code]})" if code in self.causes else meaning, remedy
 
@@ -201,10 +201,10 @@ class StatusView:
         return {**{f.name: getattr(self, f.name) for f in fields(self)}, "why": why}
 
 
-def member_state(stored: str, beat_s: float, lease_s: float) -> str:
-    """The state to display: `silent` if a live member's last heartbeat is older than its lease.
+def node_state(stored: str, beat_s: float, lease_s: float) -> str:
+    """The state to display: `silent` if a live node's last heartbeat is older than its lease.
 
-    Only a running scheduler declares members dead. If all schedulers were killed, the stored state stays `live`.
+    Only a running scheduler declares nodes dead. If all schedulers were killed, the stored state stays `live`.
     """
     return "silent" if stored == "live" and beat_s > lease_s else stored
 
@@ -217,7 +217,7 @@ def late_days(days: Iterable[Row]) -> list[Row]:
 def summary(  # noqa: PLR0913 - one for each part of the status
     *,
     now: str,
-    members: Sequence[Row],
+    nodes: Sequence[Row],
     queues: Iterable[Row],
     due_s: dict[str, float],
     oldest_running: float | None,
@@ -230,23 +230,23 @@ def summary(  # noqa: PLR0913 - one for each part of the status
     read_only: bool = False,
     **counted: Any,
 ) -> StatusView:
-    """Combines the members' figures with the totals that the store has `counted`.
+    """Combines the nodes' figures with the totals that the store has `counted`.
 
     queues: the rows of the queues, with the figures `backlog`, `held`, `running` and `reached_at` (docs/reference/status.md).
-    members: live members and those that ended today, each with its figures under `stats`.
+    nodes: live nodes and those that ended today, each with its figures under `stats`.
     due_s: how many seconds ago the oldest due job of each queue became due.
     deaths: dead runs, among them the newest.
     days, keep: the days of history, the oldest first, and how long a day is kept.
     waiting: the queues that have waiting or retrying runs. Messages in other queues without consumers are leftovers,
     and do not count unless a job is due there. With None, all messages count.
     held: the queues with runs that wait for a limit. They need a worker, although they have no message.
-    read_only: the session may not write. If a member is live, that concerns only the reader's role or server.
+    read_only: the session may not write. If a node is live, that concerns only the reader's role or server.
     """
-    live = [m["stats"] for m in members if m["state"] == "live"]
-    rows = [_member(m, now[:10]) for m in members]
+    live = [m["stats"] for m in nodes if m["state"] == "live"]
+    rows = [_node(m, now[:10]) for m in nodes]
     ended = totals(rows, "ended")
     depths = {name: depth for figures in live for name, depth in figures.get("queues", {}).items()}
-    workers = [m["stats"] for m in members if m["state"] == "live" and m["kind"] == "worker"]
+    workers = [m["stats"] for m in nodes if m["state"] == "live" and m["kind"] == "worker"]
     wanted = depths if waiting is None else {*waiting, *due_s}
     depths = {name: _corrected(name, depth, workers, wanted=name in wanted) for name, depth in depths.items()}
     queues, unknown = list(queues), {"ready": None, "consumers": None, "capped": False}
@@ -276,7 +276,7 @@ def summary(  # noqa: PLR0913 - one for each part of the status
         parked=max((int(figures.get("parked", 0)) for figures in live), default=0),
         degraded=[],
         last_death=newest and {**{name: newest[name] for name in names}, "age_s": age},
-        hour=last_hour([m["stats"] for m in members], datetime.fromisoformat(now)),
+        hour=last_hour([m["stats"] for m in nodes], datetime.fromisoformat(now)),
         history={"keep_s": keep, "oldest": days[0]["day"] if days else None, "late": late},
         **counted,
     )
@@ -284,11 +284,11 @@ def summary(  # noqa: PLR0913 - one for each part of the status
     words |= {"read_only"} if read_only and not live else set()
     causes = {
         code: f"{m['kind']} {m['id']}: {cause}"
-        for m in members
+        for m in nodes
         if m["state"] == "live"
         for code, cause in m["stats"].get("causes", {}).items()
     }
-    for m in members:  # not among a member's own problems, which would make it fail its readiness check
+    for m in nodes:  # not among a node's own problems, which would make it fail its readiness check
         if m["state"] == "live" and (cause := m["stats"].get(UNSTORED)):
             words.add(UNSTORED)
             causes[UNSTORED] = f"worker {m['id']}: {cause}"
@@ -321,8 +321,8 @@ def _corrected(queue: str, depth: Row, workers: Sequence[Row], *, wanted: bool) 
     return {**depth, "consumers": consumers, **({} if serving or wanted else {"ready": 0})}
 
 
-def _member(row: Row, today: str) -> Row:
-    """A member for display. Ignores counters of an earlier day."""
+def _node(row: Row, today: str) -> Row:
+    """A node for display. Ignores counters of an earlier day."""
     figures = row["stats"]
     counters: Row = {name: figures.get(name, {}) if figures.get("day") == today else {} for name in COUNTERS}
     own = {name: value for name, value in row.items() if name != "stats"}
@@ -332,7 +332,7 @@ def _member(row: Row, today: str) -> Row:
 
 def _degraded(view: StatusView, due_s: dict[str, float], held: Collection[str]) -> Iterable[tuple[str, str]]:
     """Yields the problems that the totals show. Each comes with the queues, order keys or days that have it, if any."""
-    kinds = {member["kind"] for member in view.members if member["state"] == "live"}
+    kinds = {node["kind"] for node in view.members if node["state"] == "live"}
     yield from ((f"no_{kind}", "") for kind in ("scheduler", "worker") if kind not in kinds)
     if view.parked:
         yield "parked", ""

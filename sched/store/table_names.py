@@ -37,7 +37,7 @@ _OF_JOBS = (
         "calendar",
     ),
     *("former_name", "former_key", "applied_schedule", "replaced_job", "key_runner", "latest_start", "regating"),
-    *("mailbox_lease", "mailbox_binding", "mailbox_letter"),
+    *("mailbox_lease", "mailbox_binding", "mailbox_message"),
     *("order_line", "order_place", "order_note"),
 )
 POSTGRES_CONTENT = (*_OF_JOBS, "dead", "history", "limits", "run_progress", "cancelled_run")

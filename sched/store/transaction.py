@@ -1,10 +1,10 @@
 """Transactions as values: a store's method describes its statements, and any kind of connection can run them.
 
 A store writes each transaction as a generator that yields a `Query` and receives its rows. The generator does not know
-its connection. The same code therefore runs on a *link* (one of Rota's own connections, asyncio or synchronous), and
+its connection. The same code therefore runs on a *connection* (one of Rota's own connections, asyncio or synchronous), and
 inside the caller's own transaction (`submit(connection=...)`, `ctx.transaction()`).
 
-The link begins the transaction, runs the generator and commits. After a deadlock or a serialization failure it starts the
+The connection begins the transaction, runs the generator and commits. After a deadlock or a serialization failure it starts the
 generator again, so every transaction must be safe to repeat.
 """
 
@@ -24,8 +24,8 @@ T = TypeVar("T")
 
 Rows = list[Any]
 """The rows of a statement, which are tuples."""
-Steps = Generator["Query", Rows, T]
-Work = Generator[Any, Any, T]
+Queries = Generator["Query", Rows, T]
+SyncOrAsync = Generator[Any, Any, T]
 """Code that runs on synchronous and on asyncio connections. It yields the result of each driver call and receives its value.
 
 `run_now` runs it on a synchronous connection. `run_awaited` runs it on an asyncio connection, where calls return coroutines.
@@ -42,23 +42,23 @@ class Query:
 
 @dataclass(frozen=True, slots=True)
 class Transaction[T]:
-    """A transaction that a link can run.
+    """A transaction that a connection can run.
 
-    pinned: turn some planner options off, so that Postgres uses indexes regardless of its statistics.
+    use_indexes: turn some planner options off, so that Postgres uses indexes regardless of its statistics.
     single: run without a transaction block, so each statement commits on its own.
-    again: running it twice has the same effect as once, so the link may repeat it on a new connection.
+    again: running it twice has the same effect as once, so the connection may repeat it on a new connection.
     dry: roll back at the end. This returns the result without changing anything.
-    deadline: the monotonic time at which the link gives up, if that is before the end of its own time limit.
+    deadline: the monotonic time at which the connection gives up, if that is before the end of its own time limit.
     reads: it writes nothing, or seldom. So in SQLite it begins without the write lock.
     generic: one plan suits all values of its parameters, so the database plans each statement only once.
     last: it ends a handler's transaction, which rolls back after any error. So on the caller's connection it needs no
     savepoint.
-    lock_seconds: the longest wait for a lock. A store applies it in its links, or in `without_lock_waits`.
+    lock_seconds: the longest wait for a lock. A store applies it in its connections, or in `without_lock_waits`.
     """
 
     name: str
-    steps: Callable[[], Steps[T]]
-    pinned: bool
+    queries: Callable[[], Queries[T]]
+    use_indexes: bool
     single: bool = False
     again: bool = False
     dry: bool = False
@@ -68,24 +68,24 @@ class Transaction[T]:
     last: bool = False
     lock_seconds: float = math.inf
 
-    def with_steps[U](self, steps: Callable[[], Steps[U]]) -> Transaction[U]:
+    def with_queries[U](self, queries: Callable[[], Queries[U]]) -> Transaction[U]:
         """Returns a transaction with the same name and options, which runs other steps."""
-        return Transaction(self.name, steps, *_options(self))
+        return Transaction(self.name, queries, *_options(self))
 
 
 _options = attrgetter(*(field.name for field in fields(Transaction)[2:]))
 
 
 def transaction[**P, T](
-    *, pinned: bool = False, single: bool = False, again: bool = False, reads: bool = False, generic: bool = False
-) -> Callable[[Callable[P, Steps[T]]], Callable[P, Transaction[T]]]:
+    *, use_indexes: bool = False, single: bool = False, again: bool = False, reads: bool = False, generic: bool = False
+) -> Callable[[Callable[P, Queries[T]]], Callable[P, Transaction[T]]]:
     """Turns a generator function into one that returns a Transaction."""
 
-    def decorate(function: Callable[P, Steps[T]]) -> Callable[P, Transaction[T]]:
+    def decorate(function: Callable[P, Queries[T]]) -> Callable[P, Transaction[T]]:
         @wraps(function)
         def describe(*args: P.args, **kwargs: P.kwargs) -> Transaction[T]:
-            steps = partial(function, *args, **kwargs)
-            return Transaction(function.__name__, steps, pinned, single, again, reads=reads, generic=generic)
+            queries = partial(function, *args, **kwargs)
+            return Transaction(function.__name__, queries, use_indexes, single, again, reads=reads, generic=generic)
 
         return describe
 
@@ -103,19 +103,19 @@ class Joined(ABC):
         return self.run(txn)
 
 
-def first_value(sql: Any, params: Mapping[str, Any] | Sequence[Any] | None = None) -> Steps[Any]:
+def first_value(sql: Any, params: Mapping[str, Any] | Sequence[Any] | None = None) -> Queries[Any]:
     """The first column of a statement's first row. None if it returns no row."""
     rows = yield Query(sql, params)
     return rows[0][0] if rows else None
 
 
 @transaction(reads=True)
-def ping() -> Steps[None]:
-    """An empty transaction, which shows that a link works."""
+def ping() -> Queries[None]:
+    """An empty transaction, which shows that a connection works."""
     yield from ()
 
 
-def run_now[T](work: Work[T]) -> T:
+def run_now[T](work: SyncOrAsync[T]) -> T:
     """Runs `work` on a synchronous connection."""
     answer = None
     try:
@@ -126,7 +126,7 @@ def run_now[T](work: Work[T]) -> T:
         return value
 
 
-async def run_awaited[T](work: Work[T]) -> T:
+async def run_awaited[T](work: SyncOrAsync[T]) -> T:
     """Runs `work` on an asyncio connection."""
     step = partial(work.send, None)
     while True:
@@ -157,8 +157,8 @@ def apart[T](store: Any, txn: Transaction[T]) -> T | None:
     Returns None if that fails: the caller's connection may be the only one that works.
     """
     try:
-        with closing(store.link("submit", SECONDS)) as link:
-            answer: T = link.run(txn)
+        with closing(store.connection("submit", SECONDS)) as connection:
+            answer: T = connection.run(txn)
     except RotaError:
         return None
     return answer

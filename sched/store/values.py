@@ -6,18 +6,18 @@ from typing import NamedTuple
 
 from rota.sched.base.errors import Refused
 lazy from rota.sched.model.attempts import Death, Dispatch
-lazy from rota.sched.model.states import MemberKind
+lazy from rota.sched.model.states import NodeKind
 
 
 @dataclass(frozen=True, slots=True)
-class NewMember:
+class NewNode:
     """A process that wants to join. `lease` is in seconds.
 
     broker: the name of its broker, if it has one.
-    waited: the process has already waited one lease for a heartbeat from the silent members that use another broker.
+    waited: the process has already waited one lease for a heartbeat from the silent nodes that use another broker.
     """
 
-    kind: MemberKind
+    kind: NodeKind
     host: str
     pid: int
     version: str
@@ -27,9 +27,9 @@ class NewMember:
 
 
 class OtherBroker(Refused):
-    """A process cannot join, because the current members use another broker.
+    """A process cannot join, because the current nodes use another broker.
 
-    wait: if these members are all silent, their lease in seconds. The process may try again after that time.
+    wait: if these nodes are all silent, their lease in seconds. The process may try again after that time.
     """
 
     wait = 0.0
@@ -71,7 +71,7 @@ class Fired:
 
 @dataclass(frozen=True, slots=True)
 class Swept:
-    """The result of `sweep`: the members that it declared dead, and how many stuck runs it recovered or ended.
+    """The result of `sweep`: the nodes that it declared dead, and how many stuck runs it recovered or ended.
 
     - `requeued`: runs that lost their worker and wait again.
     - `adopted`: runs whose scheduler died before the broker confirmed them, or whose message is in a former broker. They are published again.
@@ -81,7 +81,7 @@ class Swept:
     - `deaths`: runs that lost too many workers.
     """
 
-    dead_members: list[int] = field(default_factory=list)
+    dead_nodes: list[int] = field(default_factory=list)
     requeued: int = 0
     adopted: int = 0
     missing: int = 0
@@ -90,10 +90,10 @@ class Swept:
     deaths: list[Death] = field(default_factory=list)
 
     @classmethod
-    def of(cls, dead_members: list[int], moves: Mapping[str, int], deaths: list[Death]) -> Swept:
+    def of(cls, dead_nodes: list[int], moves: Mapping[str, int], deaths: list[Death]) -> Swept:
         """The result of a sweep. `moves` counts runs by the names that `Run.recovered` returns."""
         return cls(
-            dead_members,
+            dead_nodes,
             requeued=moves.get("lose", 0),
             adopted=moves.get("adopt", 0) + moves.get("moved", 0),
             missing=moves.get("missing", 0),

@@ -75,7 +75,7 @@ class Switch(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class TimingState:
     """The state of a stored job before a change.
 
     cursor, due: the next tick, and the time when it is due.
@@ -139,7 +139,7 @@ class Amended:
     switch: Switch | None = None
 
 
-def amend(old: Schedule | None, new: Schedule, job_id: str, place: Place, now: datetime) -> Amended:
+def amend(old: Schedule | None, new: Schedule, job_id: str, place: TimingState, now: datetime) -> Amended:
     """Plans a change of a job's schedule at `now`.
 
     old: the old schedule. None if it cannot be computed any more.
@@ -173,7 +173,7 @@ class _Move(NamedTuple):
 
     old: Schedule
     new: Schedule
-    place: Place
+    place: TimingState
     after: datetime
     anchor: datetime
 
@@ -231,14 +231,16 @@ def _left(schedule: Schedule, runs: int) -> int | None:
     return schedule.max_runs - runs
 
 
-def _due_again(old: Schedule, new: Schedule, job_id: str, place: Place, now: datetime) -> datetime:
+def _due_again(old: Schedule, new: Schedule, job_id: str, place: TimingState, now: datetime) -> datetime:
     """Returns when the cursor is due with the new jitter. A tick that is already due stays due."""
     if old.jitter == new.jitter or place.due <= now:
         return place.due
     return due_time(new, job_id, place.cursor, place.cursor)
 
 
-def _settle(old: Schedule | None, job_id: str, place: Place, now: datetime) -> tuple[Advance, tuple[datetime, ...]]:
+def _settle(
+    old: Schedule | None, job_id: str, place: TimingState, now: datetime
+) -> tuple[Advance, tuple[datetime, ...]]:
     """Settles the ticks up to now. Returns the plan, which does not have the new cursor yet, and the due time of each run."""
     if place.cursor > now:
         return Advance((), (), None, None, place.missed), ()
@@ -255,7 +257,7 @@ def _settle(old: Schedule | None, job_id: str, place: Place, now: datetime) -> t
     return Advance((), (skipped,), None, None, sum_missed(place.missed, skipped.count)), ()
 
 
-def _claimed(old: Schedule, job_id: str, place: Place, now: datetime) -> tuple[Advance, tuple[datetime, ...]]:
+def _claimed(old: Schedule, job_id: str, place: TimingState, now: datetime) -> tuple[Advance, tuple[datetime, ...]]:
     """Settles ticks as claims just before the change would do, and adds a tick that is still waiting for its jitter."""
     left, missed = old.max_runs and old.max_runs - place.runs, place.missed
     plan = advance_all(old, job_id, place.cursor, place.due, now, live=place.live, left=left, missed=missed)

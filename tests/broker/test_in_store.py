@@ -14,7 +14,7 @@ from rota.sched.broker.conformance import MAIL, Pair, bodies
 from rota.sched.broker.messages import Depth, Outgoing, Publish
 from rota.sched.broker.postgres import consumer, marks, statements
 from rota.sched.broker.topology import EVENTS, JOBS, PARKED, delay_route
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 from rota.sched.store import open_store
 from rota.sched.store.postgres.upkeep.clock_changes import follow_clock
 from rota.sched.store.values import ALWAYS_ON
@@ -268,7 +268,7 @@ def test_no_statement_can_read_the_index_of_the_queues_to_find_an_id(db):
         assert "Index Cond" not in str(db.execute("explain delete from rota.broker_message where id = 1").fetchall())
 
 
-async def test_both_links_go_on_after_their_connections_were_ended(broker, db):
+async def test_both_connections_go_on_after_their_connections_were_ended(broker, db):
     async with Pair(broker) as pair:
         got = await pair.collect(ack=False)
         await pair.send("before")
@@ -282,7 +282,7 @@ async def test_both_links_go_on_after_their_connections_were_ended(broker, db):
         await until_async(lambda: "after" in bodies(got))
 
 
-async def test_a_link_whose_work_fails_names_the_cause_and_recovers(store_url, db):
+async def test_a_connection_whose_work_fails_names_the_cause_and_recovers(store_url, db):
     async with Pair(open_broker("store", store=trust.as_role("worker", store_url))) as pair:
         db.execute("alter table rota.broker_message add constraint nothing check (false) not valid")
 
@@ -376,9 +376,9 @@ async def test_a_message_from_before_the_clock_was_set_back_does_not_wait_for_it
         got = await pair.collect()
         await pair.send("after")
         await until_async(lambda: got)
-        link = open_store(store_url).async_link("test")
-        await follow_clock(link, 86400)
-        await link.close()
+        connection = open_store(store_url).async_connection("test")
+        await follow_clock(connection, 86400)
+        await connection.close()
         await until_async(lambda: len(got) == 2)
     assert bodies(got) == ["after", "1"]
 

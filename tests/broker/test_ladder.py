@@ -202,10 +202,12 @@ async def test_a_killed_broker_delays_messages_but_loses_none(restarted, node_ur
 
 
 def picture(ladder: Ladder, node: RabbitMQ, url: str) -> str:
-    """A report that shows where missing messages are: in our links, ready, unacked, or with a rung's dead-letter worker."""
+    """A report that shows where missing messages are: in our connections, ready, unacked, or with a rung's dead-letter worker."""
     vhost = url.rpartition("/")[2]
     missing = sorted(ladder.missing(), key=lambda name: ladder.waits[name].seconds)
-    links = {link.name: (link.up, link.trouble) for link in (ladder.publisher, ladder.consumer)}
+    connections = {
+        connection.name: (connection.up, connection.trouble) for connection in (ladder.publisher, ladder.consumer)
+    }
     columns = ("name", "messages_ready", "messages_unacknowledged", "messages_dlx", "consumers", "state", "leader")
     queues = Management(node.url, node.management_url).request("GET", f"/api/queues/{vhost}")
     seen = node.ctl("list_queues", "-p", vhost, "name", "messages", "state", "leader", "online", "consumers")
@@ -215,7 +217,7 @@ def picture(ladder: Ladder, node: RabbitMQ, url: str) -> str:
         [
             f"{len(ladder.arrived)} arrived, {len(ladder.parked)} parked, {len(missing)} are missing",
             f"the first of them: {[(name, round(ladder.waits[name].seconds, 1)) for name in missing[:20]]}",
-            f"links {links}, epoch {ladder.consumer.epoch}, held {ladder.consumer.held}",
+            f"connections {connections}, epoch {ladder.consumer.epoch}, held {ladder.consumer.held}",
             *(str([queue.get(column) for column in columns]) for queue in queues),
             seen,
             *warnings[-80:],

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 import psycopg
 from rota.sched.broker import open_broker
 from rota.sched.broker.postgres import statements
-from rota.sched.member.settings import Settings
 from rota.sched.model.names import HandlerRow
+from rota.sched.node.settings import Settings
 from rota.sched.store import open_store
-from rota.sched.store.postgres.connections.link import driving
+from rota.sched.store.postgres.connections.connection import driving
 from rota.sched.store.postgres.handlers import ANNOUNCED
 from rota.sched.store.transaction import run_now
 from rota.workers.prefetch import Prefetch
@@ -44,10 +44,10 @@ async def test_a_worker_announces_its_queues_together_when_it_starts_and_when_it
 
 def test_the_queues_of_an_app_are_read_once_and_not_for_each_handler(store_url):
     store = open_store(store_url)
-    with closing(store.link("test")) as link, psycopg.connect(store_url) as db:
+    with closing(store.connection("test")) as connection, psycopg.connect(store_url) as db:
         for app in "ab":
             queues = [f"{app}{n}" for n in range(10)]
-            link.run(store.announce([HandlerRow(queue, app, queue, {}) for queue in queues], queues))
+            connection.run(store.announce([HandlerRow(queue, app, queue, {}) for queue in queues], queues))
         rows = db.execute(ANNOUNCED, {"names": None, "age": None}).fetchall()
         assert (len(rows), sum(len(row[6] or ()) for row in rows)) == (20, 20)
         found = run_now(driving(db, store.announced(None)))

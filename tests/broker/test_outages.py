@@ -48,7 +48,7 @@ async def until_confirmed(out: Publisher, message: Outgoing) -> None:
 
 
 @pytest.mark.tier("long")
-async def test_a_crash_of_the_broker_loses_no_confirmed_message_and_both_links_reconnect(node, node_url):
+async def test_a_crash_of_the_broker_loses_no_confirmed_message_and_both_connections_reconnect(node, node_url):
     out = publisher(node_url)
     got: Counter[str] = Counter()
     source = Consumer(node_url, "consumer")
@@ -86,7 +86,7 @@ async def test_publishes_to_a_frozen_broker_are_unknown_in_bounded_time_and_succ
     outcomes: list[Publish] = []
     for number in range(10):
         out.publish(outgoing(number), outcomes.append)
-    assert not await out.flush(0.2) or not out.up, "on a busy machine, the link may be down already"
+    assert not await out.flush(0.2) or not out.up, "on a busy machine, the connection may be down already"
     await until_async(lambda: len(outcomes) == 10)
     assert set(outcomes) == {Publish.UNKNOWN}
     assert not out.up
@@ -113,7 +113,7 @@ async def test_a_missing_confirm_ends_the_connection(node, node_url, monkeypatch
 
 @contextlib.asynccontextmanager
 async def alarm(resource: str, node: RabbitMQ) -> AsyncIterator[None]:
-    """Raises an alarm in a thread. On a busy machine, that could take longer than the heartbeat timeout of our links."""
+    """Raises an alarm in a thread. On a busy machine, that could take longer than the heartbeat timeout of our connections."""
     with contextlib.ExitStack() as stack:
         await asyncio.to_thread(stack.enter_context, low_on(resource, node))
         yield

@@ -28,14 +28,14 @@ OURS, THEIRS = str(uuid.uuid4()), str(uuid.uuid4())
 
 
 @contextlib.asynccontextmanager
-async def member(url: str, store: str, name: str = "member") -> AsyncIterator[Publisher]:
-    link = Publisher(url, name)
-    await link.start(store=store)
+async def node(url: str, store: str, name: str = "member") -> AsyncIterator[Publisher]:
+    connection = Publisher(url, name)
+    await connection.start(store=store)
     try:
-        await until_async(lambda: link.up)
-        yield link
+        await until_async(lambda: connection.up)
+        yield connection
     finally:
-        await link.close()
+        await connection.close()
 
 
 def path(url: str, kind: str) -> str:
@@ -43,23 +43,23 @@ def path(url: str, kind: str) -> str:
 
 
 async def test_a_vhost_of_another_store_is_refused_with_both_ids_and_remedies_and_not_changed(broker_url, management):
-    async with member(broker_url, OURS), member(broker_url, OURS, "another of the same store"):
+    async with node(broker_url, OURS), node(broker_url, OURS, "another of the same store"):
         pass
     for wait in (None, BOUND):
         with pytest.raises(ForeignVhost) as refusal:
             await Publisher(broker_url, "p").start(wait, store=THEIRS)
     for word in (OURS, THEIRS, "vhost 'rota_test_", "ROTA_NAMESPACE", "rota doctor --take-broker"):
         assert word in str(refusal.value)
-    async with member(broker_url, OURS):  # it still belongs to its owner
+    async with node(broker_url, OURS):  # it still belongs to its owner
         pass
     names = {each["name"] for each in management.request("GET", path(broker_url, "exchanges"))}
     assert {name for name in names if name.startswith("rota.")} == {MARK}
 
 
-async def test_a_vhost_is_taken_over_only_when_no_member_of_its_owner_is_connected(broker_url):
+async def test_a_vhost_is_taken_over_only_when_no_node_of_its_owner_is_connected(broker_url):
     taker = Publisher(broker_url, "taker")
     await taker.start(BOUND)
-    async with member(broker_url, OURS):
+    async with node(broker_url, OURS):
         with pytest.raises(Refused, match="still connected"):
             await take_over(taker.wire, taker.address, THEIRS)
     async with asyncio.timeout(BOUND):
@@ -73,26 +73,26 @@ async def test_a_vhost_is_taken_over_only_when_no_member_of_its_owner_is_connect
         await Publisher(broker_url, "old owner").start(store=OURS)
 
 
-async def test_a_member_whose_vhost_was_taken_over_publishes_nothing_until_the_vhost_is_free(broker_url, management):
+async def test_a_node_whose_vhost_was_taken_over_publishes_nothing_until_the_vhost_is_free(broker_url, management):
     """This can happen after a reconnect to another node, or when the broker has lost its definitions."""
     vhost = unquote(urlsplit(broker_url).path[1:])
-    async with member(broker_url, OURS, "ours") as link:
+    async with node(broker_url, OURS, "ours") as connection:
         await asyncio.to_thread(management.request, "DELETE", f"{path(broker_url, 'exchanges')}/{MARK}")
-        async with member(broker_url, THEIRS):
+        async with node(broker_url, THEIRS):
             await cut(management, vhost, "ours")
-            await until_async(lambda: link.foreign)
-            assert not link.up
-            assert THEIRS in link.trouble
-            assert await link.send(Outgoing(JOBS, work_queue("mail"), b"{}", "m")) is Publish.UNKNOWN
+            await until_async(lambda: connection.foreign)
+            assert not connection.up
+            assert THEIRS in connection.trouble
+            assert await connection.send(Outgoing(JOBS, work_queue("mail"), b"{}", "m")) is Publish.UNKNOWN
         await asyncio.to_thread(management.request, "DELETE", f"{path(broker_url, 'exchanges')}/{MARK}")
-        await until_async(lambda: link.up)
-        assert link.foreign is None
+        await until_async(lambda: connection.up)
+        assert connection.foreign is None
     with pytest.raises(ForeignVhost):  # the empty vhost was marked again
         await Publisher(broker_url, "theirs").start(store=THEIRS)
 
 
 class Tenant:
-    """The links of one namespace, and the messages that arrive there."""
+    """The connections of one namespace, and the messages that arrive there."""
 
     def __init__(self, url: str, namespace: str) -> None:
         self.got: dict[str, list[bytes]] = {}
@@ -164,10 +164,10 @@ async def test_namespaces_on_one_vhost_share_nothing(broker_url, management):
 
 async def test_a_vhost_at_its_queue_limit_is_reported_as_that_until_the_limit_is_raised(broker_url, management):
     limit = f"{path(broker_url, 'vhost-limits')}/max-queues"
-    async with member(broker_url, OURS) as first:
+    async with node(broker_url, OURS) as first:
         management.request("PUT", limit, {"value": 1})
         try:
-            async with member(broker_url, OURS, "second") as second:
+            async with node(broker_url, OURS, "second") as second:
                 assert second.foreign is None
                 with pytest.raises(ForeignVhost):
                     await Publisher(broker_url, "third").start(store=THEIRS)

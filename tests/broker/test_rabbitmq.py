@@ -17,8 +17,8 @@ from rota.sched.broker.messages import Outgoing, Publish
 from rota.sched.broker.rabbitmq import Publisher, RabbitMQ
 from rota.sched.broker.rabbitmq.channel import Calls
 from rota.sched.broker.rabbitmq.connection import LoginRefused
-from rota.sched.broker.rabbitmq.link import BrokerLink
 from rota.sched.broker.rabbitmq.publisher import MAX_BODY
+from rota.sched.broker.rabbitmq.reconnecting import RabbitConnection
 from rota.sched.broker.topology import DEAD, DELIVERY_LIMIT, JOBS, PARKED, delay_route, rung, work_queue
 
 from tests.conftest import BOUND
@@ -39,8 +39,8 @@ class Pair(conformance.Pair):
 
 
 @contextlib.asynccontextmanager
-async def link(url: str) -> AsyncIterator[BrokerLink]:
-    made = BrokerLink(url, "link")
+async def connection(url: str) -> AsyncIterator[RabbitConnection]:
+    made = RabbitConnection(url, "connection")
     await made.start(BOUND)
     try:
         yield made
@@ -71,7 +71,7 @@ async def cut(management: Any, vhost: str, name: str) -> None:
 
 @pytest.mark.empty_vhost
 async def test_declaring_twice_changes_nothing_and_finds_no_drift(broker_url):
-    async with link(broker_url) as one:
+    async with connection(broker_url) as one:
         for _ in range(2):
             assert await one.declare() == []
             assert await one.declare_work_queue("mail") is None
@@ -88,7 +88,7 @@ async def test_a_queue_that_exists_with_other_arguments_is_reported_and_not_chan
     management.request("PUT", f"{queues}/{DEAD}", classic)
     management.request("PUT", f"{queues}/{work_queue('mail')}", classic)
     management.request("PUT", f"/api/exchanges/{vhost}/{JOBS}", {"type": "topic", "durable": True})
-    async with link(broker_url) as one:
+    async with connection(broker_url) as one:
         drifts = await one.declare()
         assert {drift.split()[0] for drift in drifts} == {DEAD, JOBS}
         drift = await one.declare_work_queue("mail")
@@ -189,7 +189,7 @@ async def test_an_exception_in_an_outcome_callback_does_not_affect_other_publish
     assert "a callback for Publish.CONFIRMED failed" in caplog.text
 
 
-async def test_publishes_on_a_link_that_is_down_are_unknown(broker_url):
+async def test_publishes_on_a_connection_that_is_down_are_unknown(broker_url):
     publisher = Publisher(broker_url, "p")
     assert await publisher.send(Outgoing(JOBS, "rota.q.mail", b"{}", "m")) is Publish.UNKNOWN
 
@@ -285,7 +285,7 @@ async def test_a_consumer_of_a_deleted_queue_declares_it_again_and_goes_on(broke
         assert bodies(got) == ["before", "after"]
 
 
-async def test_an_exception_in_on_message_ends_the_epoch_but_not_the_link(broker_url, caplog):
+async def test_an_exception_in_on_message_ends_the_epoch_but_not_the_connection(broker_url, caplog):
     async with Pair(broker_url) as pair:
         got: list[Delivery] = []
 

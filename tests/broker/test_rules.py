@@ -1,4 +1,4 @@
-"""A broker with limits and policies, in which things vanish. The tests with whole members are in tests/integration/outages/test_broker_rules.py."""
+"""A broker with limits and policies, in which things vanish. The tests with whole nodes are in tests/integration/outages/test_broker_rules.py."""
 
 import asyncio
 import contextlib
@@ -10,15 +10,15 @@ from rota import BrokerClient, Unreachable
 from rota.sched.base import stalls
 from rota.sched.broker.conformance import MAIL, bodies
 from rota.sched.broker.messages import Depth, Outgoing, Publish
-from rota.sched.broker.rabbitmq import Consumer, Publisher, link, publisher
+from rota.sched.broker.rabbitmq import Consumer, Publisher, publisher, reconnecting
 from rota.sched.broker.rabbitmq.channel import Calls
 from rota.sched.broker.rabbitmq.limits import reached
 from rota.sched.broker.rabbitmq.owner import MARK
 from rota.sched.broker.rabbitmq.policies import EFFECTS, matters
 from rota.sched.broker.topology import CONTROL, DEAD, EVENTS, delay_route, rung, work_queue
-from rota.sched.member import broker_care
-from rota.sched.member.lifecycle import until_first
-from rota.sched.member.settings import Settings
+from rota.sched.node import broker_care
+from rota.sched.node.lifecycle import until_first
+from rota.sched.node.settings import Settings
 from rota.sched.scheduler.queue_depths import Depths
 
 from tests.broker.test_owner import OURS, path
@@ -134,7 +134,7 @@ async def test_each_client_names_a_connection_limit_and_keeps_trying(broker_url,
         await waiting.close()
 
 
-async def test_a_link_that_is_up_needs_no_further_channel(broker_url, management):
+async def test_a_connection_that_is_up_needs_no_further_channel(broker_url, management):
     async with Pair(broker_url) as pair:
         got, wires = await pair.collect(), (pair.publisher.wire, pair.consumer.wire)
         late = Publisher(broker_url, "late")
@@ -165,7 +165,7 @@ async def test_a_queue_that_a_limit_refuses_leaves_the_others_working_and_begins
         assert (pair.consumer.problems(), pair.consumer.epoch) == ({}, epoch)
 
 
-async def test_a_new_member_at_the_queue_limit_serves_the_queues_that_exist(broker_url, management):
+async def test_a_new_node_at_the_queue_limit_serves_the_queues_that_exist(broker_url, management):
     async with Pair(broker_url) as pair:
         got, late = [], Consumer(broker_url, "late", on_up=lambda: late.declare(None))
         await late.subscribe(CONTROL, got.append)
@@ -207,7 +207,7 @@ async def test_messages_that_keep_failing_are_a_problem_with_their_place(broker_
 
 
 async def test_a_connection_that_keeps_ending_is_a_problem_while_it_is_up(broker_url, monkeypatch):
-    monkeypatch.setattr(link, "STABLE", BOUND)
+    monkeypatch.setattr(reconnecting, "STABLE", BOUND)
     async with Pair(broker_url) as pair:
         await again(pair.consumer, "once")
         assert pair.consumer.problems() == {}
@@ -246,7 +246,7 @@ async def test_a_queue_whose_leader_is_silent_is_unknown_and_stays(node, node_ur
 
 
 async def test_subscriptions_and_the_mark_come_back(broker_url, monkeypatch):
-    monkeypatch.setattr(link, "RENEW_SECONDS", 0.1)
+    monkeypatch.setattr(reconnecting, "RENEW_SECONDS", 0.1)
     heard, consumer = [], Consumer(broker_url, "member")
     async with (
         Pair(broker_url) as pair,
@@ -278,7 +278,7 @@ async def test_subscriptions_and_the_mark_come_back(broker_url, monkeypatch):
         await consumer.close()
 
 
-async def test_each_member_notices_a_consumer_that_has_vanished_without_a_word(broker_url, monkeypatch):
+async def test_each_node_notices_a_consumer_that_has_vanished_without_a_word(broker_url, monkeypatch):
     monkeypatch.setattr(broker_care, "LATEST", 0.1)
     monkeypatch.setattr(broker_care, "REST_SECONDS", 0.05)
     async with Pair(broker_url) as pair:

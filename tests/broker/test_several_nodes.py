@@ -9,9 +9,9 @@ import pytest
 from rota import Unreachable, UsageError
 from rota.sched.base.urls import parse_broker
 from rota.sched.broker.messages import Outgoing, Publish
-from rota.sched.broker.rabbitmq import Publisher, channel, connection, publisher
+from rota.sched.broker.rabbitmq import Publisher, channel, publisher
 from rota.sched.broker.rabbitmq.connection import LoginRefused, connect
-from rota.sched.broker.rabbitmq.link import BrokerLink
+from rota.sched.broker.rabbitmq.reconnecting import RabbitConnection
 from rota.sched.broker.rabbitmq.service import Dialer, Lost
 from rota.sched.broker.topology import CONTROL, PARKED
 from servers import process
@@ -67,42 +67,44 @@ def test_connection_timeout_covers_the_login():
     assert parse_broker("amqp://a?connection_timeout=1500").open_timeout == 1.5
 
 
-async def test_a_link_passes_dead_nodes_and_moves_on_when_its_node_ends(broker_url, silent):
+async def test_a_connection_passes_dead_nodes_and_moves_on_when_its_node_ends(broker_url, silent):
     real = urlsplit(broker_url).port
     with Proxy(real) as first:
         ports = process.free_port(), silent, first.port, real
-        link = BrokerLink(at(broker_url, *ports, options="?connection_timeout=1000"), "test")
-        await link.start(BOUND)
+        connection = RabbitConnection(at(broker_url, *ports, options="?connection_timeout=1000"), "test")
+        await connection.start(BOUND)
 
     def moved():
         with suppress(Unreachable):
-            return link.wire.params.port == real
+            return connection.wire.params.port == real
 
     await until_async(moved)
-    await link.close()
+    await connection.close()
 
 
 @pytest.mark.parametrize("waits_for", ["confirm", "answer"])
-async def test_a_link_with_other_nodes_soon_leaves_one_that_withholds_answers(broker_url, monkeypatch, waits_for):
+async def test_a_connection_with_other_nodes_soon_leaves_one_that_withholds_answers(broker_url, monkeypatch, waits_for):
     """A node in a minority keeps its connections. Here no heartbeat is due, and no other limit ends the wait."""
     monkeypatch.setattr(publisher, "CONFIRM_TIMEOUT", 3600.0)
     monkeypatch.setattr(channel, "CALL_TIMEOUT", 3600.0)
     with Proxy(real := urlsplit(broker_url).port) as minority:
-        link = Publisher(at(broker_url, minority.port, real, options="?heartbeat=600&connection_timeout=60000"), "test")
-        await link.start(BOUND)
+        connection = Publisher(
+            at(broker_url, minority.port, real, options="?heartbeat=600&connection_timeout=60000"), "test"
+        )
+        await connection.start(BOUND)
         message = Outgoing(CONTROL, "", b"", "1", mandatory=False)
         with minority.held():
             with monkeypatch.context() as patch:
-                patch.setattr(connection, "MOVE_ON", 0.2, raising=False)
+                patch.setattr("rota.sched.broker.rabbitmq.connection.MOVE_ON", 0.2, raising=False)
                 async with asyncio.timeout(BOUND):
                     if waits_for == "confirm":
-                        assert await link.send(message) is Publish.UNKNOWN
+                        assert await connection.send(message) is Publish.UNKNOWN
                     else:
                         with pytest.raises(Unreachable, match="did not answer"):
-                            await link.passive(PARKED)
-            await until_async(lambda: link.up and link._wire.params.port == real)
-            assert await link.send(message) is Publish.CONFIRMED
-            await link.close()
+                            await connection.passive(PARKED)
+            await until_async(lambda: connection.up and connection._wire.params.port == real)
+            assert await connection.send(message) is Publish.CONFIRMED
+            await connection.close()
 
 
 async def test_a_service_passes_dead_nodes(broker_url, silent):

@@ -49,7 +49,7 @@ class Failover:
     promoted: float
     """The new primary has confirmed a commit."""
     recovered: float
-    """The new primary has a new job of a running client, the effect of an attempt that began there, and a heartbeat of each member."""
+    """The new primary has a new job of a running client, the effect of an attempt that began there, and a heartbeat of each node."""
 
 
 class Failovers:
@@ -58,7 +58,7 @@ class Failovers:
     def __init__(self, folder: Path, stack: ExitStack) -> None:
         self._stack = stack
         self._to_peers: defaultdict[Node, list[Proxy]] = defaultdict(list)
-        self._from_members: dict[Node, Proxy] = {}
+        self._from_nodes: dict[Node, Proxy] = {}
         self.cluster = Patroni(folder, self._gate)
         self.done: list[Failover] = []
 
@@ -66,16 +66,16 @@ class Failovers:
         self._to_peers[node].append(proxy := self._stack.enter_context(Proxy(port)))
         return proxy.port
 
-    def open_for_members(self) -> str:
-        """Return the URL for the members. Call this once, after the cluster has started."""
+    def open_for_nodes(self) -> str:
+        """Return the URL for the nodes. Call this once, after the cluster has started."""
         for node in self.cluster.nodes:
-            self._from_members[node] = self._stack.enter_context(Proxy(node.port("postgres")))
-        return url_of([proxy.port for proxy in self._from_members.values()])
+            self._from_nodes[node] = self._stack.enter_context(Proxy(node.port("postgres")))
+        return url_of([proxy.port for proxy in self._from_nodes.values()])
 
     def run(self, aim: Callable[[], None], submit: Callable[[str], None], pids: Callable[[], set[int]]) -> Failover:
         """Cause the next failover, and make the cluster whole again. Raises `NotReady` if Patroni or Rota do not recover.
 
-        `aim` waits for runs in flight, `submit` submits a job with this key, and `pids` returns the processes of the members.
+        `aim` waits for runs in flight, `submit` submits a job with this key, and `pids` returns the processes of the nodes.
         """
         way, key = WAYS[len(self.done) % len(WAYS)], f"after-failover-{len(self.done)}"
         primary, standby = self.cluster.whole()
@@ -129,7 +129,7 @@ class Failovers:
 
     @contextmanager
     def _cut_off(self, primary: Node, _: Node) -> Iterator[None]:
-        with _held([*self._to_peers[primary], self._from_members[primary]]):
+        with _held([*self._to_peers[primary], self._from_nodes[primary]]):
             yield
 
     @contextmanager

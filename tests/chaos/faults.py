@@ -37,7 +37,7 @@ AIM = 5.0
 TAKE = 2.0
 """Seconds to wait for messages to intercept."""
 PAST = 2.0
-"""A frozen member stays frozen for its lease plus one to two times this many seconds."""
+"""A frozen node stays frozen for its lease plus one to two times this many seconds."""
 DOWN = 1.5
 """Longest time between the crash of a server and its restart, in seconds."""
 FULL = 8.0
@@ -109,7 +109,7 @@ class Faults:
 
         self.world.reaches(found, AIM)
 
-    # Members.
+    # Nodes.
 
     def _kill_worker(self, fault: Fault, hit: Hit) -> None:
         with self.world.crew.reserve("worker", fault.pick) as worker:
@@ -130,16 +130,16 @@ class Faults:
         self._freeze(fault, hit, "scheduler", WAITING_OF)
 
     def _freeze(self, fault: Fault, hit: Hit, kind: str, where: str) -> None:
-        """Freeze a member past its lease, so that others take over before it wakes up."""
+        """Freeze a node past its lease, so that others take over before it wakes up."""
         seconds = LEASE + PAST * (1 + fault.amount)
-        with self.world.crew.reserve(kind, fault.pick) as member:
-            self._aim(hit, where, member.pid, enough=3)
-            member.freeze()
+        with self.world.crew.reserve(kind, fault.pick) as node:
+            self._aim(hit, where, node.pid, enough=3)
+            node.freeze()
             try:
                 self.world.stopping.wait(seconds)
             finally:
-                member.thaw()
-        hit.what = f"froze {kind} {member.pid} for {seconds:.1f} s"
+                node.thaw()
+        hit.what = f"froze {kind} {node.pid} for {seconds:.1f} s"
 
     def _deploy(self, fault: Fault, hit: Hit) -> None:
         env = self._release()
@@ -155,15 +155,15 @@ class Faults:
         self._clock(fault, hit, "scheduler", WAITING_OF)
 
     def _clock(self, fault: Fault, hit: Hit, kind: str, where: str) -> None:
-        """Set a member's clock to a wrong time, and back again."""
+        """Set a node's clock to a wrong time, and back again."""
         step = CLOCKS[int(fault.amount * len(CLOCKS))]
-        with self.world.crew.reserve(kind, fault.pick, clocked=True) as member:
-            self._aim(hit, where, member.pid)
-            clock = Path(member.env[clocks.FILE])
+        with self.world.crew.reserve(kind, fault.pick, clocked=True) as node:
+            self._aim(hit, where, node.pid)
+            clock = Path(node.env[clocks.FILE])
             clocks.step(clock, step)
             self.world.stopping.wait(LEASE * fault.amount + 1)
             clocks.step(clock, "+0")
-        hit.what = f"changed the clock of {kind} {member.pid} by {step} s and back"
+        hit.what = f"changed the clock of {kind} {node.pid} by {step} s and back"
 
     # Servers.
 
@@ -200,7 +200,7 @@ class Faults:
         done = self.world.failovers.run(
             lambda: self._aim(hit, RUNNING, enough=3),
             lambda key: self._bait(Batch(0.0, "api", (Job(key, "effect", QUEUES[0], {"key": key}),))),
-            lambda: {member.pid for member in self.world.crew.alive},
+            lambda: {node.pid for node in self.world.crew.alive},
         )
         hit.what = (
             f"failover by {done.way}: promoted after {done.promoted:.1f} s, recovered after {done.recovered:.1f} s"
@@ -245,11 +245,11 @@ class Faults:
         hit.what = f"cut {count} connections to {'Postgres' if store else 'the broker'} after {after} more bytes"
 
     def _silence(self, fault: Fault, hit: Hit) -> None:
-        """The member stays reserved until work has resumed, because a kill or a deploy would end the silence for it."""
+        """The node stays reserved until work has resumed, because a kill or a deploy would end the silence for it."""
         way = Silence.of(fault)
-        with self.world.crew.reserve(way.member, fault.pick) as member:
-            self._aim(hit, RUNNING_ON if way.member == "worker" else WAITING_OF, member.pid)
-            silenced = self.silences.run(member, way)
+        with self.world.crew.reserve(way.node, fault.pick) as node:
+            self._aim(hit, RUNNING_ON if way.node == "worker" else WAITING_OF, node.pid)
+            silenced = self.silences.run(node, way)
         if not silenced.links:
             hit.runs, hit.at = [], None
         hit.what = f"{silenced.what}: {'overdue' if silenced.missing else 'resumed'} after {silenced.resumed:.1f} s"

@@ -63,7 +63,7 @@ def signal_sessions(world: World) -> int:
 
 
 def _change(world: World, statements: str) -> None:
-    """Waits only briefly for a table's lock, and tries again. A frozen member may keep it, and all others would queue."""
+    """Waits only briefly for a table's lock, and tries again. A frozen node may keep it, and all others would queue."""
     while not world.stopping.is_set():
         try:
             with psycopg.connect(world.database.url, options="-c lock_timeout=100") as connection:

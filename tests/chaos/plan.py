@@ -21,9 +21,9 @@ QUEUES = ("demo", "other")
 QUEUES_OLD = 9.0
 """Seconds before the first kill of a broker. RabbitMQ loses the messages of a queue declared just before a kill."""
 LEASE = 4.0
-"""Lease of every member in seconds."""
+"""Lease of every node in seconds."""
 ACK_TIMEOUT = 15.0
-"""Acknowledgement timeout of the broker and every member in seconds. Workers hold a message for a third of it, and long
+"""Acknowledgement timeout of the broker and every node in seconds. Workers hold a message for a third of it, and long
 handlers take more than that."""
 
 HOLD = (0.5, 2.5)
@@ -73,14 +73,14 @@ KINDS = {
 }
 
 LOSING = ("delete", "rule")
-"""The kinds in which the broker loses messages. With them, members reconcile after `RECONCILE` seconds. That would hide a message that
+"""The kinds in which the broker loses messages. With them, nodes reconcile after `RECONCILE` seconds. That would hide a message that
 Rota loses by itself, so these kinds are optional."""
 RECONCILE = 10.0
 USUAL = tuple(kind for kind in KINDS if kind not in {"cluster", "failover", "silence", *LOSING})
 """The default kinds. `cluster` and `failover` are optional, because they install RabbitMQ 4 and Patroni, and run three nodes.
-`silence` is optional, because it keeps kills, freezes and deploys away from its member until work has resumed."""
+`silence` is optional, because it keeps kills, freezes and deploys away from its node until work has resumed."""
 SURVIVED = ("failover", "silence", *LOSING)
-"""The kinds that every member has to survive. In a run with no other kind, no job kills its worker, and any restart is a failure."""
+"""The kinds that every node has to survive. In a run with no other kind, no job kills its worker, and any restart is a failure."""
 OF_RABBITMQ = ("broker", "cluster", *LOSING)
 """The kinds that do not exist with Postgres alone."""
 OF_ONE_SERVER = ("postgres", "disk_full", "interrupt", "cut", "silence")
@@ -133,20 +133,20 @@ class Fault:
 class Silence:
     """The choices of a fault of the kind `silence`."""
 
-    member: str
-    """The kind of the member."""
+    node: str
+    """The kind of the node."""
     store: bool
     """Whether the connections lead to Postgres, and not to the broker."""
     pick: float | None
-    """Selects one of the member's connections (0 to 1). `None` selects all."""
+    """Selects one of the node's connections (0 to 1). `None` selects all."""
     close_server: bool
 
     @classmethod
     def of(cls, fault: Fault) -> Silence:
         """Draw the choices from the fault's `amount`."""
         rng = random.Random(fault.amount)
-        member = rng.choice(("worker", "worker", "scheduler"))
-        return cls(member, rng.random() < 0.6, rng.choice((None, rng.random())), rng.random() < 0.5)
+        node = rng.choice(("worker", "worker", "scheduler"))
+        return cls(node, rng.random() < 0.6, rng.choice((None, rng.random())), rng.random() < 0.5)
 
 
 @dataclass(frozen=True)

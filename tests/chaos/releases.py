@@ -16,7 +16,7 @@ JOBS = 12
 
 
 class Releases:
-    """Does what a deploy does besides restarting members: its web servers submit jobs. Its workers store the schedules."""
+    """Does what a deploy does besides restarting nodes: its web servers submit jobs. Its workers store the schedules."""
 
     def __init__(self, world: World, acks: Acknowledged) -> None:
         self._world = world

@@ -24,8 +24,8 @@ PROGRAMS = HERE.parent / "store" / "steps"
 sys.path[:0] = [str(HERE.parents[1] / "compose" / "demo"), str(PROGRAMS)]
 
 import psycopg  # noqa: E402
-import random_programs as programs  # noqa: E402 - found by the line above, as is `members`
-from members import Members  # noqa: E402
+import random_programs as programs  # noqa: E402 - found by the line above, as is `nodes`
+from nodes import Nodes  # noqa: E402
 from replay_app import play  # noqa: E402
 from rota import Client, Refused  # noqa: E402
 from servers import Postgres, signals  # noqa: E402
@@ -45,8 +45,8 @@ OVERDUE = 180.0
 class Replays:
     """Keeps programs running, sends their signals, and checks each run that has ended."""
 
-    def __init__(self, client: Client, connection: psycopg.Connection[Any], members: Members, seed: int) -> None:
-        self._client, self._connection, self._members = client, connection, members
+    def __init__(self, client: Client, connection: psycopg.Connection[Any], nodes: Nodes, seed: int) -> None:
+        self._client, self._connection, self._nodes = client, connection, nodes
         self._dice, self._first = random.Random(seed), seed * 1_000_000
         self._open: dict[int, tuple[Any, float, list[tuple[str, str]]]] = {}
         """For each program, its job, the time of its submit, and its unsent signals."""
@@ -60,14 +60,14 @@ class Replays:
             while now < end and len(self._open) < TOGETHER:
                 self._submit(self._first + self.figures["programs"])
             if kill_at < now < end:
-                self._members.replace(self._dice.choice(self._members.of("worker")))
+                self._nodes.replace(self._dice.choice(self._nodes.of("worker")))
                 self.figures["kills"] += 1
                 kill_at = now + self._dice.uniform(*KILL_SECONDS)
             yield from filter(None, map(self._attend, [*self._open]))
             time.sleep(0.1)
 
     def _path(self, seed: int) -> Path:
-        return self._members.log / f"{seed}.events"
+        return self._nodes.log / f"{seed}.events"
 
     def _submit(self, seed: int) -> None:
         self._path(seed).touch()
@@ -109,16 +109,16 @@ def main() -> int:
         postgres = Postgres(folder / "postgres")
         stack.callback(postgres.destroy)
         postgres.start()
-        members = Members(postgres.url, "store", folder / "log", ROTA_CONCURRENCY="12", ROTA_PREFETCH="12")
-        members.env |= {"ROTA_APP": "replay_app:app", "PYTHONPATH": f"{HERE}:{PROGRAMS}"}
-        stack.callback(members.stop, 0.0)
-        members.rota("migrate")
+        nodes = Nodes(postgres.url, "store", folder / "log", ROTA_CONCURRENCY="12", ROTA_PREFETCH="12")
+        nodes.env |= {"ROTA_APP": "replay_app:app", "PYTHONPATH": f"{HERE}:{PROGRAMS}"}
+        stack.callback(nodes.stop, 0.0)
+        nodes.rota("migrate")
         connection = stack.enter_context(psycopg.connect(postgres.url, autocommit=True))
         connection.execute(f"{programs.TABLE}; create index on effect (seed)")
-        members.start("scheduler")
+        nodes.start("scheduler")
         for loop in ("asyncio", "uvloop"):
-            members.start("worker", {"REPLAY_LOOP": loop})
-        replays = Replays(stack.enter_context(Client.open(postgres.url)), connection, members, options.seed)
+            nodes.start("worker", {"REPLAY_LOOP": loop})
+        replays = Replays(stack.enter_context(Client.open(postgres.url)), connection, nodes, options.seed)
         for report in replays.run(options.minutes * 60):
             print(report, end="\n\n", flush=True)
     print(json.dumps(replays.figures))

@@ -4,7 +4,7 @@
 
 The seed determines the jobs and the faults (plan.py). If a kind of fault has hit no run in flight, the run repeats it.
 After the last fault, the run waits until all jobs have ended, and compares the acknowledged jobs with their effects.
-The exit status is 1 if a job was lost or had its effect twice, if the last step of a batch ran early, or if a member exited unexpectedly.
+The exit status is 1 if a job was lost or had its effect twice, if the last step of a batch ran early, or if a node exited unexpectedly.
 It is also 1 if a step lost or doubled its effect, if a run sleeps for good, or if work did not resume within 60 seconds after a silence.
 The same holds if the effects of an order key differ from the order of their commits, or if a key stays blocked.
 It also holds if the write of a child or the signal of a submit is lost or doubled.
@@ -32,10 +32,10 @@ The last line of output is one JSON object. In addition to the demo's figures, i
     guard_copies            messages of long runs that workers replaced by copies before the acknowledgement timeout
     stale_writes_rejected   rejected writes of attempts that had lost their run
     recovery_p50_s, _max_s  seconds from a fault to the first effect of a run that it hit, including the handler's time
-    bad_exits               unexpected exits of members
-    restarts                members that exited by themselves. With only failover, silence, delete and rule, any restart fails the run
+    bad_exits               unexpected exits of nodes
+    restarts                nodes that exited by themselves. With only failover, silence, delete and rule, any restart fails the run
     failovers               for each way to lose the primary (failover.py), the seconds until promotion and until recovery
-    silent_connections      connections that were silenced (silence.py). Their members used silent_used of them, and the others were idle
+    silent_connections      connections that were silenced (silence.py). Their nodes used silent_used of them, and the others were idle
     silent_close_max_s      the longest time from the first use of a silent connection to its close
     silence_resume_max_s    the longest time from a silence until work had resumed, including the handlers' time
     silences_overdue        silences for which one of these times exceeded 60 seconds. They fail the run
@@ -408,7 +408,7 @@ class Run:
 
 
 def main() -> int:
-    """Run chaos and return the exit status. Stop all servers and members at the end, also after a signal."""
+    """Run chaos and return the exit status. Stop all servers and nodes at the end, also after a signal."""
     options = _options()
     kinds = tuple(kind for kind in KINDS if kind in options.faults)
     progress = Progress(f"rota chaos, seed {options.seed}")

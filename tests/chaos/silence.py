@@ -1,17 +1,17 @@
-"""Silence connections of a member, and measure how long Rota needs to resume its work.
+"""Silence connections of a node, and measure how long Rota needs to resume its work.
 
 No byte and no close reaches the client of a silent connection, but new connections work. Work has resumed when all this is true:
 
-- The member has closed each silent connection that it uses. An idle connection may stay open.
-- The member has stored a heartbeat.
-- Every run has ended that was in flight, on any member, between the fault and the last close.
+- The node has closed each silent connection that it uses. An idle connection may stay open.
+- The node has stored a heartbeat.
+- Every run has ended that was in flight, on any node, between the fault and the last close.
 - Jobs that were submitted after the fault have their effects.
 
 The first two have to be true after `RESUME` seconds, and every attempt that was running at the fault has to be over by then. How long
 the other runs wait also depends on the backlog and on the machine's load. So they are overdue when `RESUME` seconds have passed in
 which none of them has ended.
 
-A member may use an idle connection much later. It then has `RESUME` seconds from that moment to close the connection.
+A node may use an idle connection much later. It then has `RESUME` seconds from that moment to close the connection.
 If a silence is overdue, the run has failed. The proxy then resets the connections, so that the run can end and account for its jobs.
 """
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from datetime import datetime
 
-    from members import Member
+    from nodes import Node
     from plan import Silence
     from proxy import Link, Proxy
     from world import World
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 RESUME = 60.0
 """Seconds within which work must resume."""
 CONNECT = 5.0
-"""Seconds to wait until the member has a connection."""
+"""Seconds to wait until the node has a connection."""
 PROBES = 6
 """The number of jobs that are submitted after each silence."""
 SHORT = sorted({*HANDLERS, *IN_FAILOVERS} - {"paged_effect"})
@@ -85,7 +85,7 @@ class Silenced:
 
     @property
     def waiting(self) -> bool:
-        """Whether the member uses a silent connection that it has not closed."""
+        """Whether the node uses a silent connection that it has not closed."""
         return any(link.used_at is not None and link.closed_at is None for link in self.links)
 
     @property
@@ -103,28 +103,28 @@ class Silences:
         self._submit = submit
         self.done: list[Silenced] = []
 
-    def run(self, member: Member, way: Silence) -> Silenced:
-        """Silence connections of a member, and wait until work has resumed or is overdue."""
+    def run(self, node: Node, way: Silence) -> Silenced:
+        """Silence connections of a node, and wait until work has resumed or is overdue."""
         store = way.store or self._world.alone
         proxy = self._world.store_proxy if store else self._world.broker_proxy
-        self._world.reaches(lambda: ports_of(member.pid, proxy.port), CONNECT)
-        links = proxy.silence(ports_of(member.pid, proxy.port), way.pick, close_server=way.close_server)
+        self._world.reaches(lambda: ports_of(node.pid, proxy.port), CONNECT)
+        links = proxy.silence(ports_of(node.pid, proxy.port), way.pick, close_server=way.close_server)
         began = time.monotonic()
         if not store:
             for link in links:
                 link.used_at = began  # AMQP has heartbeats, so no connection is idle
         what = (
-            f"silenced {len(links)} connections of {member.kind} {member.pid} to {'Postgres' if store else 'the broker'}, "
+            f"silenced {len(links)} connections of {node.kind} {node.pid} to {'Postgres' if store else 'the broker'}, "
             f"with the server's side {'closed' if way.close_server else 'open'}"
         )
         silenced = Silenced(what, proxy, links)
         if links:
-            self._await_work(member, silenced, began + RESUME)
+            self._await_work(node, silenced, began + RESUME)
             silenced.resumed = time.monotonic() - began
             self.done.append(silenced)
         return silenced
 
-    def _await_work(self, member: Member, silenced: Silenced, deadline: float) -> None:
+    def _await_work(self, node: Node, silenced: Silenced, deadline: float) -> None:
         rows = self._world.database.rows
         ((at,),) = rows("select clock_timestamp()")
         runs: set[tuple[str, datetime]] = {*rows(IN_FLIGHT, SHORT)}
@@ -138,7 +138,7 @@ class Silences:
             if silenced.waiting:
                 runs.update(rows(IN_FLIGHT, SHORT))
                 reason = "the member has not closed a connection that it uses"
-            elif member.process.poll() is None and not rows(BEATEN, member.pid, at)[0][0]:
+            elif node.process.poll() is None and not rows(BEATEN, node.pid, at)[0][0]:
                 reason = "the member has stored no heartbeat"
             else:
                 ((live,),) = rows(LIVE, [job for job, _ in runs], [tick for _, tick in runs])
@@ -167,7 +167,7 @@ class Silences:
         silenced.proxy.reset(silenced.links)
 
     def settled(self) -> bool:
-        """Whether no member waits on a silent connection, except for those that have already failed the run."""
+        """Whether no node waits on a silent connection, except for those that have already failed the run."""
         return not any(each.waiting and not each.missing for each in self.done)
 
     def problems(self) -> list[str]:

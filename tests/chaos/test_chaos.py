@@ -28,7 +28,7 @@ BOUND = 600  # seconds; an idle machine with two cores needs about 50
 
 @pytest.fixture
 def chaos():
-    """Start chaos runs. End them with SIGTERM, not SIGKILL, so that they stop their servers and members."""
+    """Start chaos runs. End them with SIGTERM, not SIGKILL, so that they stop their servers and nodes."""
     started = []
 
     def start(*options):
@@ -98,9 +98,9 @@ def test_chaos_stops_cleanly_on_sigterm(chaos):
         if "submitted" in line:
             break
     started = processes.tree(process.pid)
-    members = (ROOT / ".rota" / "chaos").glob("*/log/*.pid")
-    (folder,) = {pid.parents[1] for pid in members if int(pid.stem) in started}
-    assert len(started) > 6  # the servers and the members
+    nodes = (ROOT / ".rota" / "chaos").glob("*/log/*.pid")
+    (folder,) = {pid.parents[1] for pid in nodes if int(pid.stem) in started}
+    assert len(started) > 6  # the servers and the nodes
     process.terminate()
     output, _ = process.communicate(timeout=BOUND)
     assert process.returncode == 128 + 15, output

@@ -1,4 +1,4 @@
-"""Each job with `notify` is reported with its true outcome, while members are killed and their connections cut."""
+"""Each job with `notify` is reported with its true outcome, while nodes are killed and their connections cut."""
 
 import json
 import random
@@ -56,7 +56,7 @@ def test_each_job_is_reported_and_never_wrongly(store_url, broker_url, make_user
     ):
         fleet.env |= {"PYTHONPATH": str(tmp_path), "ROTA_STORE": through(store, store_url)}
         fleet.env["ROTA_BROKER"] = through(broker, broker_url)
-        members = {kind: [fleet.start(kind), fleet.start(kind)] for kind in ("scheduler", "worker")}
+        nodes = {kind: [fleet.start(kind), fleet.start(kind)] for kind in ("scheduler", "worker")}
         fleet.until_working()
         fleet.until_connected()
 
@@ -74,14 +74,14 @@ def test_each_job_is_reported_and_never_wrongly(store_url, broker_url, make_user
             for n in range(first, first + ROUND):
                 body = {"handler": "double", "args": {"n": n}, "when": {"after": 3600 if n % 4 == 3 else n % 3}}
                 shop.publish(body | {"key": str(n), "notify": True}, correlation_id=str(n), delivery_mode=2)
-            if (fault := FAULTS[first // ROUND % len(FAULTS)]) in members:
+            if (fault := FAULTS[first // ROUND % len(FAULTS)]) in nodes:
                 fleet.until("a notice of this round", lambda first=first: reported(first + 1))
-                members[fault].pop(0).kill()  # the oldest scheduler publishes the notices
-                members[fault].append(fleet.start(fault))
+                nodes[fault].pop(0).kill()  # the oldest scheduler publishes the notices
+                nodes[fault].append(fleet.start(fault))
             else:
                 fleet.until(
                     "the members",
-                    lambda: all(" joined" in fleet.log_of(each) for pair in members.values() for each in pair),
+                    lambda: all(" joined" in fleet.log_of(each) for pair in nodes.values() for each in pair),
                 )
                 (store if fault == "store" else broker).cut(chance.randrange(20_000), None, 1.0)
         fleet.until("all notices", lambda: reported(jobs) and len(ids) == jobs)

@@ -48,7 +48,7 @@ def test_some_jobs_are_cancelled_expire_or_kill_their_workers():
 
 def test_silences_come_in_every_combination_and_no_job_kills_its_worker():
     plan = draw(1, 2400, 500, ("silence",))
-    ways = {(way.member, way.store, way.pick is None, way.close_server) for way in map(Silence.of, plan.faults)}
+    ways = {(way.node, way.store, way.pick is None, way.close_server) for way in map(Silence.of, plan.faults)}
     assert len(ways) == 16
     assert not [job for batch in plan.batches for job in batch.jobs if job.handler == "poison"]
 

@@ -8,7 +8,7 @@ import pytest
 import silence
 from rota.sched.model.attempts import End
 
-from tests.store.conftest import house  # noqa: F401 - a fixture
+from tests.store.conftest import cluster  # noqa: F401 - a fixture
 
 
 @pytest.mark.parametrize(
@@ -19,14 +19,14 @@ from tests.store.conftest import house  # noqa: F401 - a fixture
         ("waiting", "1 runs that were in flight"),
     ],
 )
-def test_a_stuck_run_fails_the_check_although_the_others_make_progress(house, store_url, monkeypatch, left, missing):  # noqa: F811
-    scheduler, worker = house.join(), house.join("worker")
-    house.submit(*(house.job() for _ in range(5)))
-    last, *backlog = house.claim(scheduler)
+def test_a_stuck_run_fails_the_check_although_the_others_make_progress(cluster, store_url, monkeypatch, left, missing):  # noqa: F811
+    scheduler, worker = cluster.join(), cluster.join("worker")
+    cluster.submit(*(cluster.job() for _ in range(5)))
+    last, *backlog = cluster.claim(scheduler)
     if left != "waiting":
-        (begun,) = house.begin(worker, last)
+        (begun,) = cluster.begin(worker, last)
     if left is None:
-        house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")]))
+        cluster.run(cluster.store.settle([End(begun.key, begun.fence, "succeeded")]))
     now = 0.0
 
     def wait(_):
@@ -34,8 +34,8 @@ def test_a_stuck_run_fails_the_check_although_the_others_make_progress(house, st
         nonlocal now
         now += 0.9 * silence.RESUME
         if backlog:
-            (begun,) = house.begin(worker, backlog.pop())
-            house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")]))
+            (begun,) = cluster.begin(worker, backlog.pop())
+            cluster.run(cluster.store.settle([End(begun.key, begun.fence, "succeeded")]))
 
     monkeypatch.setattr(silence, "time", SimpleNamespace(monotonic=lambda: now))
     monkeypatch.setattr(silence, "SHORT", ["send"])

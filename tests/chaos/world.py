@@ -1,4 +1,4 @@
-"""The environment of a chaos run: private Postgres and RabbitMQ servers, and members that connect to them through proxies.
+"""The environment of a chaos run: private Postgres and RabbitMQ servers, and nodes that connect to them through proxies.
 
 Data and logs are in a folder below `.rota/chaos`. If a run is killed, the next run stops its servers and removes its folder.
 """
@@ -53,7 +53,7 @@ minute)."""
 STORE_BACK = 120.0
 """Seconds that a query of the chaos run itself waits for Postgres to restart."""
 START = 120.0
-"""Seconds until the members must have started."""
+"""Seconds until the nodes must have started."""
 POOL = 60
 """The connections of the pooler. Every slot of the workers can have a transaction open."""
 
@@ -85,7 +85,7 @@ class Database:
 
 
 class World:
-    """The servers, their proxies, and the members. Create it with `open_world`."""
+    """The servers, their proxies, and the nodes. Create it with `open_world`."""
 
     def __init__(
         self, folder: Path, progress: Progress, kinds: tuple[str, ...], *, rabbitmq4: bool, alone: bool, pooler: bool
@@ -113,7 +113,7 @@ class World:
         self.broker_up = threading.Event()
 
     def start(self, stack: ExitStack) -> None:
-        """Start servers, proxies and members, and create the schema. `stack` ends all of them."""
+        """Start servers, proxies and nodes, and create the schema. `stack` ends all of them."""
         own_url = self._start_patroni(stack) if "failover" in self.kinds else self._start_single(stack)
         self.database = Database(own_url)
         self.crew = Crew(
@@ -135,7 +135,7 @@ class World:
             raise NotReady(f"the members did not start within {START:.0f} s: see {self.kept_logs}")
 
     def _start_rabbitmq(self, stack: ExitStack) -> str:
-        """Start the broker, and return the members' URL."""
+        """Start the broker, and return the nodes' URL."""
         self.progress.log(f"starting {self.rabbitmq.name}")
         stack.callback(self.rabbitmq.destroy)
         self.rabbitmq.start()
@@ -145,14 +145,14 @@ class World:
         return ";".join(node.url for node in self.nodes) if self.failovers else self.broker_url
 
     def _start_patroni(self, stack: ExitStack) -> str:
-        """Start the cluster, set the members' URL, and return the URL without proxies."""
+        """Start the cluster, set the nodes' URL, and return the URL without proxies."""
         self.failovers = Failovers(self._folder / "patroni", stack.enter_context(ExitStack()))
         cluster = self.failovers.cluster
         self.progress.log(f"starting {cluster.name}")
         stack.callback(cluster.destroy)
         stack.callback(self._copy_logs, cluster)
         cluster.start()
-        self.store_url = self.failovers.open_for_members()
+        self.store_url = self.failovers.open_for_nodes()
         return cluster.url
 
     def _copy_logs(self, cluster: Patroni) -> None:
@@ -206,7 +206,7 @@ class World:
         return {kind: clocks.environment(library, self.logs / f"{kind}.clock") for kind in wanted}
 
     def stale_writes_rejected(self) -> int:
-        """Return how many writes the store rejected because their attempt had lost its run. The members count them."""
+        """Return how many writes the store rejected because their attempt had lost its run. The nodes count them."""
         counted = json.loads(self.crew.rota("status", "--json")).get("superseded", {})
         return sum(counted.values())
 
@@ -251,7 +251,7 @@ def open_world(progress: Progress, kinds: tuple[str, ...], **servers: bool) -> I
 
 
 def _sweep() -> None:
-    """Stop the servers and members of runs that were killed, and remove their folders."""
+    """Stop the servers and nodes of runs that were killed, and remove their folders."""
     for lock in FOLDER.glob("*/lock"):
         with lock.open("w") as file:
             try:

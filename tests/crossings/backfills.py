@@ -103,7 +103,7 @@ class BackfillsLeaveTheScheduleAlone(Promise):
         """The last time at which a schedule had a live success, or was paused. `expect` counts from the first housekeeping."""
         self._watched: set[Job] = set()
         self._counted: set[Job] = set()
-        self._checked = world.housekept
+        self._checked = world.maintained
 
     def ended(self, run: Run, error: Exception | None, end: End) -> None:
         run.stopped = self.world.now
@@ -111,7 +111,7 @@ class BackfillsLeaveTheScheduleAlone(Promise):
             self._excused[run.job] = self.world.now
 
     def stepped(self) -> None:
-        fresh, self._checked = self._checked != self.world.housekept, self.world.housekept
+        fresh, self._checked = self._checked != self.world.maintained, self.world.maintained
         for job in self.model.jobs.values():
             if fresh and job.submitted < self._checked and job not in self._watched:
                 self._watched.add(job)
@@ -127,7 +127,7 @@ class BackfillsLeaveTheScheduleAlone(Promise):
         except NotFound:
             view = None
         if view and view.job:
-            late = job.expect and self.world.housekept > self._excused.get(job, self.world.now) + job.expect
+            late = job.expect and self.world.maintained > self._excused.get(job, self.world.now) + job.expect
             expect(not late or view.job["overdue"], f"{job} has had no live success, but is not overdue")
         elif not (view and view.runs):
             self._counted.add(job)

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 
 from rota import NoRetry
 from rota.workers.execution.context import RunContext
-from rota.workers.simulated import Trusted
+from rota.workers.simulated import EndlessLease
 
 from tests.crossings.apps import VERSIONS
 from tests.crossings.dice import SHOP, step
 from tests.crossings.model import HISTORY, Job, expect
-from tests.crossings.steps_of_members import work
+from tests.crossings.steps_of_nodes import work
 from tests.crossings.steps_of_programs import line_up
 from tests.crossings.world import Promise
 
@@ -61,7 +61,7 @@ def _go_on(world: World, dice: Dice, attempt: Open) -> None:
     job.after_alert = run.job.after_alert
     world.say(f"{job} follows {run}")
     call = attempt.worker.app.handlers["poll"].call(**args)
-    RunContext(attempt.attempt, world.place.pools, Trusted()).follow(call, **job.order)
+    RunContext(attempt.attempt, world.place.pools, EndlessLease()).follow(call, **job.order)
     job.id = attempt.attempt.pending.jobs[-1].id
     world.end(attempt, None)
     _note(world, job)
@@ -72,7 +72,7 @@ def drop_handler(world: World, dice: Dice) -> None:
     """A deploy drops a handler that has jobs. These die after an hour."""
     dice.one(run for run in world.model.runs("pending") if run.job.handler == "charge")
     old = dice.one(filter(None, [[each for each in world.workers if each.app.name == "shop"]]))
-    world.say(f"worker {world.start_worker(VERSIONS['shop'][2]).member} of shop v2 replaces the others")
+    world.say(f"worker {world.start_worker(VERSIONS['shop'][2]).node} of shop v2 replaces the others")
     for worker in old:
         world.remove_worker(worker, killed=False)
     work(world, dice)

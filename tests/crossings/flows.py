@@ -19,7 +19,7 @@ from rota.sched.handlers.exceptions import Suspend
 from tests.crossings.apps import SIGNALS, VERSIONS, Do, Wait, title
 from tests.crossings.dice import TRIP, step
 from tests.crossings.model import NEVER, Signal, Stored, expect
-from tests.crossings.steps_of_members import work
+from tests.crossings.steps_of_nodes import work
 from tests.crossings.steps_of_operators import cancel_members, pause, revive
 from tests.crossings.world import INSTANT, Promise
 
@@ -190,7 +190,7 @@ def change_code(world: World, dice: Dice) -> None:
     """A deploy replaces all workers of runs that have steps."""
     dice.one(run for run in _runs(world, "pending", "running", "dead") if world.model.flow(run).steps)
     old, app = [each for each in world.workers if each.app.name == "trip"], dice.choice(VERSIONS["trip"])
-    world.say(f"worker {world.start_worker(app).member} of {title(app)} replaces the others")
+    world.say(f"worker {world.start_worker(app).node} of {title(app)} replaces the others")
     for worker in old:
         world.remove_worker(worker, killed=world.scheduler is not None and dice.chance(0.3))
 

@@ -16,7 +16,7 @@ from tests.crossings import (
     flows,
     lines,
     promises,
-    steps_of_members,
+    steps_of_nodes,
     steps_of_operators,
     steps_of_programs,
 )
@@ -57,7 +57,7 @@ def cross(url: str, seed: int) -> list[str]:
         world, dice = World(place, client, consumers=seed >= SHOP), Dice(seed)
         world.promises = [promise(world) for promise in PROMISES]
         try:
-            for first in (steps_of_members.start_scheduler, steps_of_members.start_worker, steps_of_programs.submit):
+            for first in (steps_of_nodes.start_scheduler, steps_of_nodes.start_worker, steps_of_programs.submit):
                 _take(first, world, dice)
             taken = 0
             while taken < STEPS:

@@ -302,7 +302,7 @@ class Model:
         return list(dict.fromkeys(each for member in job.needs for each in (member, *self.below(member))))
 
     def parts(self, job: Job) -> list[Job]:
-        """The live members at all depths that surely exist only for a job."""
+        """The live members at all depths that certainly exist only for a job."""
         own = [each for each in job.needs if each.own and each.alive and self.waiters(each) == [job]]
         return [part for each in own for part in (each, *self.parts(each))]
 

@@ -19,7 +19,7 @@ from rota.sched.handlers.exceptions import Suspend
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.workers.attempts.attempt import Attempt
 from rota.workers.execution.context import RunContext
-from rota.workers.simulated import SimulatedWorker, Trusted
+from rota.workers.simulated import EndlessLease, SimulatedWorker
 
 from tests.crossings.model import Finding, expect
 from tests.crossings.stores import seeded_store
@@ -139,7 +139,7 @@ class Machine:
             return None
         attempt = self.pop(self.begun)
         try:
-            outcome = copy_context().run(RunContext(attempt, self.place.pools, Trusted()).invoke), None
+            outcome = copy_context().run(RunContext(attempt, self.place.pools, EndlessLease()).invoke), None
         except (NoRetry, Suspend) as error:
             outcome = None, error
         self.called.append((attempt, *outcome))
@@ -158,7 +158,7 @@ class Machine:
         self.worker.beat()
         self.scheduler.sweep()
         if seconds == 45:
-            self.scheduler.keep_house()
+            self.scheduler.run_housekeeping()
         return seconds
 
     def kill(self):

@@ -14,7 +14,7 @@ from rota.sched.handlers.exceptions import Suspend
 from rota.sched.scheduler.simulated import DEFAULTS, SimulatedScheduler
 from rota.workers.attempts.attempt import Attempt
 from rota.workers.execution.context import RunContext
-from rota.workers.simulated import SimulatedWorker, Trusted
+from rota.workers.simulated import EndlessLease, SimulatedWorker
 
 from tests.crossings.apps import START, VERSIONS, script
 from tests.crossings.model import Model, expect
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from tests.crossings.stores import Postgres, Sqlite
 
 INSTANT = timedelta(milliseconds=1)
-"""The time that each action of a member takes."""
+"""The time that each action of a node takes."""
 
 
 class Promise:
@@ -68,7 +68,7 @@ class ReportingScheduler(SimulatedScheduler):
     def beat(self) -> None:
         served = [queue for worker in self._world.workers for queue in worker.queues]
         queues = {queue: {"ready": 0, "consumers": served.count(queue), "capped": False} for queue in VERSIONS}
-        self._run(self._store.beat(self.member, {"queues": queues}))
+        self._run(self._store.beat(self.node, {"queues": queues}))
 
 
 @dataclass(eq=False)
@@ -101,7 +101,7 @@ class World:
     staffed: when each queue last got its first worker, or lost its last.
     lost: the attempts of killed workers.
     settled: the scheduler has published all that it can, and nothing has happened since.
-    housekept: the time of the latest housekeeping.
+    maintained: the time of the latest housekeeping.
     """
 
     place: Sqlite | Postgres
@@ -117,7 +117,7 @@ class World:
     attempts: list[Open] = field(default_factory=list)
     lost: list[Open] = field(default_factory=list)
     settled: bool = False
-    housekept: datetime = START
+    maintained: datetime = START
     log: list[str] = field(default_factory=list)
 
     def say(self, text: str) -> None:
@@ -138,7 +138,7 @@ class World:
         self.settled = False
 
     def wait(self, span: timedelta) -> None:
-        """Lets time pass. The members then do their periodic duties, but nobody claims or begins a run."""
+        """Lets time pass. The nodes then do their periodic duties, but nobody claims or begins a run."""
         self.tick(span)
         for worker in self.workers:
             worker.beat()
@@ -146,11 +146,11 @@ class World:
                 worker.announce()
         if self.scheduler is not None:
             if span >= timedelta(minutes=1):
-                self.scheduler.keep_house()
-                self.housekept = self.now
+                self.scheduler.run_housekeeping()
+                self.maintained = self.now
             self.scheduler.sweep()
 
-    # Members.
+    # Nodes.
 
     def start_scheduler(self) -> None:
         self.scheduler = ReportingScheduler(self) if self.consumers else SimulatedScheduler(self.client)
@@ -225,14 +225,14 @@ class World:
             if attempt.state is not None and attempt.dispatch == message.dispatch.dispatch:
                 self._defer(message, max(1.0, attempt.seconds))
             if run.job.handler not in worker.app.handlers and run.state == "pending":
-                self.say(f"  worker {worker.member} lacks the handler of {run}")
+                self.say(f"  worker {worker.node} lacks the handler of {run}")
                 run.refused.append(self.now)
                 self._notice_deaths()
             return
-        self.say(f"  worker {worker.member} began {run}")
+        self.say(f"  worker {worker.node} began {run}")
         self.tell("began", run, attempt)
         run.state = "running"
-        ctx = RunContext(attempt, self.place.pools, Trusted())
+        ctx = RunContext(attempt, self.place.pools, EndlessLease())
         self.attempts.append(Open(worker, attempt, message, ctx, script(worker.app), set()))
         try:
             with patch("rota.workers.execution.call_handler._check_return"):  # its script is yet to be played

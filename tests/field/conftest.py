@@ -16,29 +16,29 @@ import pytest
 
 from tests.conftest import BOUND, missing
 from tests.integration.conftest import DEMO, Fleet, fleet  # noqa: F401 - a fixture
-from tests.store.conftest import PostgresHouse, PostgresTestbed, house  # noqa: F401 - a fixture
+from tests.store.conftest import PostgresCluster, PostgresTestbed, cluster  # noqa: F401 - a fixture
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from rota.sched.store.protocol import SyncLink
+    from rota.sched.store.protocol import StoreConnection
 
     from tests.forks import Process
 
 T = TypeVar("T")
 HERE = Path(__file__).parent
-sys.path.insert(0, str(HERE))  # for field_app, here and in the members
+sys.path.insert(0, str(HERE))  # for field_app, here and in the nodes
 
 
-def at_once[T](where: PostgresHouse, number: int, work: Callable[[SyncLink, int], T]) -> list[T]:
+def at_once[T](where: PostgresCluster, number: int, work: Callable[[StoreConnection, int], T]) -> list[T]:
     """Runs `work` in several threads that begin together. Each gets its own connection and its number."""
     start = threading.Barrier(number)
 
     def one(n: int) -> T:
-        with closing(where.store.link("field")) as link:
-            link.connection()
+        with closing(where.store.connection("field")) as connection:
+            connection.driver_connection()
             start.wait(BOUND)
-            return work(link, n)
+            return work(connection, n)
 
     with ThreadPoolExecutor(number) as pool:
         return list(pool.map(one, range(number)))
@@ -70,13 +70,13 @@ class Field(Fleet):
 
 @pytest.fixture
 def field(store_url: str, broker_url: str, tmp_path: Path) -> Iterator[Field]:
-    """A fleet of the field app, without members."""
+    """A fleet of the field app, without nodes."""
     with closing(Field(store_url, broker_url, tmp_path)) as found:
         yield found
 
 
 class FleetWithClocks(Fleet):
-    """A fleet whose members can have wrong host clocks."""
+    """A fleet whose nodes can have wrong host clocks."""
 
     library: Path
 
@@ -100,7 +100,7 @@ class FleetWithClocks(Fleet):
 
 @pytest.fixture
 def fleet_with_clocks(store_url: str, broker_url: str, tmp_path: Path) -> Iterator[FleetWithClocks]:
-    """A fleet without members, whose host clocks can be wrong."""
+    """A fleet without nodes, whose host clocks can be wrong."""
     from app import prepare  # noqa: PLC0415 - only some tests need the demo app
     from servers import Missing  # noqa: PLC0415
     from servers.install import faketime_library  # noqa: PLC0415
@@ -138,13 +138,13 @@ def make_role(store_url: str) -> Iterator[Callable[[str], str]]:
 
 
 @pytest.fixture
-def house_on() -> Iterator[Callable[[str], PostgresHouse]]:
-    """Creates a House on a server that belongs to the test."""
+def cluster_on() -> Iterator[Callable[[str], PostgresCluster]]:
+    """Creates a Cluster on a server that belongs to the test."""
     with ExitStack() as stack:
 
-        def make(url: str) -> PostgresHouse:
-            bed = stack.enter_context(closing(PostgresTestbed(url)))
-            bed.store.migrate()
-            return stack.enter_context(closing(PostgresHouse(bed)))
+        def make(url: str) -> PostgresCluster:
+            testbed = stack.enter_context(closing(PostgresTestbed(url)))
+            testbed.store.migrate()
+            return stack.enter_context(closing(PostgresCluster(testbed)))
 
         yield make

@@ -1,4 +1,4 @@
-"""TCP relays between members and servers. They can hold up all data, cut or silence connections, or lose the answers to commits."""
+"""TCP relays between nodes and servers. They can hold up all data, cut or silence connections, or lose the answers to commits."""
 
 from __future__ import annotations
 

@@ -92,7 +92,7 @@ def test_brk_01_brk_06_brk_16_jobs_accepted_while_connections_break_run_once(nod
         rows = fleet.db.execute("select key, count(*) from demo_effect group by key").fetchall()
         assert set(dict(rows)) - expected <= {f"amqp-{service.confirmed}"}, "the last submit may have lost its confirm"
         assert {key: n for key, n in rows if key in expected} == dict.fromkeys(expected, 1)
-        assert not any("Traceback" in fleet.log_of(member) for member in fleet.members)
+        assert not any("Traceback" in fleet.log_of(process) for process in fleet.nodes)
 
 
 READY = "select count(*) from rota.member where state = 'live' and stats->'degraded' = '[]'"
@@ -105,7 +105,7 @@ def test_brk_03_brk_07_a_deleted_queue_is_declared_again_by_its_worker_or_its_sc
     Without `add_on_cancel_callback` (sched/broker/rabbitmq/consumer.py), the worker stops consuming. Without
     `self._declared.discard(queue)` in `_settled` (sched/scheduler/dispatch.py), messages are returned for ever.
     """
-    worker, broker_url = fleet.members[1], fleet.env["ROTA_BROKER"]
+    worker, broker_url = fleet.nodes[1], fleet.env["ROTA_BROKER"]
     with Client.open(fleet.store) as client:
         for key in ("first", "second"):
             client.submit(effect.call(key=key))
@@ -127,7 +127,7 @@ def test_brk_03_brk_07_a_deleted_queue_is_declared_again_by_its_worker_or_its_sc
 
 @pytest.mark.tier("long")
 def test_brk_04_an_alarm_of_the_broker_delays_ticks_but_loses_none(node, node_url, store_url, tmp_path):
-    """Without `link.blocked` in `problems` (sched/member/broker_care.py), the status does not show the alarm."""
+    """Without `connection.blocked` in `problems` (sched/node/broker_care.py), the status does not show the alarm."""
     with fleet_on(store_url, node_url, tmp_path) as fleet:
         fleet.start("scheduler")
         fleet.start("worker")
@@ -173,7 +173,7 @@ def test_brk_09_a_worker_whose_broker_falls_silent_reports_it_and_reconnects(sto
         relay.hold()
         fleet.until("the worker to report it", lambda: fleet.value(WORKERS, "broker"))
         missed = re.compile(
-            r"link (.+?) is down: (?:No activity or too many missed heartbeats in the last 1 seconds|the broker.s heartbeats are missing)"
+            r"connection (.+?) is down: (?:No activity or too many missed heartbeats in the last 1 seconds|the broker.s heartbeats are missing)"
         )
         fleet.until(
             "both connections to miss heartbeats", lambda: len({*missed.findall(fleet.log_of(worker), before)}) == 2
@@ -218,7 +218,7 @@ def held(fleet):
 
 
 def test_brk_13_runs_for_a_queue_without_a_leader_wait_in_the_store(node, node_url, store_url, tmp_path):
-    """The queue's only Raft member is stopped and restarted, as in a cluster that loses its majority. In between, the scheduler
+    """The queue's only Raft node is stopped and restarted, as in a cluster that loses its majority. In between, the scheduler
     that has published to it is killed. Without `adopt` in LOST (sched/store/postgres/upkeep/sweep.py), its messages are lost.
     """
     name = f"{urlsplit(node_url).path[1:]}_{QUEUE}"
@@ -239,7 +239,7 @@ def test_brk_13_runs_for_a_queue_without_a_leader_wait_in_the_store(node, node_u
         fleet.until("all runs to end", lambda: fleet.value("select count(*) from rota.run") == 0)
         assert fleet.value("select count(distinct key) from demo_effect") == 51
         assert [scheduler.poll(), worker.poll()] == [None, None]
-        assert max(fleet.log_of(m).count("\n") for m in fleet.members) < 100, "no hot loop"
+        assert max(fleet.log_of(m).count("\n") for m in fleet.nodes) < 100, "no hot loop"
 
 
 @pytest.mark.empty_vhost

@@ -69,27 +69,27 @@ def test_chg_03_a_schedule_goes_on_although_every_run_kills_its_worker(field):
     assert field.value(twice) == 0
 
 
-def test_chg_03_a_schedule_goes_on_although_its_scheduler_dies_after_each_tick(house):
+def test_chg_03_a_schedule_goes_on_although_its_scheduler_dies_after_each_tick(cluster):
     """A hundred schedulers die between the end of a run and the claim of the next.
 
     Without `moved` of ADVANCE (sched/store/postgres/schedules/fire_schedules.py), it fails like the test above.
     """
-    job = house.job(when=Schedule(every=3600, misfire="run_all"))  # longer than the test takes
-    house.submit(job)
-    worker, scheduler = house.join("worker"), house.join()
+    job = cluster.job(when=Schedule(every=3600, misfire="run_all"))  # longer than the test takes
+    cluster.submit(job)
+    worker, scheduler = cluster.join("worker"), cluster.join()
     ticks = []
     for _ in range(100):
-        house.bed.pass_time(3600.1)  # the testbed also moves ticks
-        (dispatch,) = house.claim(scheduler)
+        cluster.testbed.pass_time(3600.1)  # the testbed also moves ticks
+        (dispatch,) = cluster.claim(scheduler)
         ticks.append(dispatch.scheduled_for)
-        (begun,) = house.begin(worker, dispatch)
-        assert house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")])) == {}
-        house.run(house.store.beat(worker, {}))
-        scheduler, dead = house.join(), scheduler
-        house.recover(scheduler)  # the first round after a pause declares no member dead
-        assert house.lose(scheduler, dead).dead_members == [dead]
+        (begun,) = cluster.begin(worker, dispatch)
+        assert cluster.run(cluster.store.settle([End(begun.key, begun.fence, "succeeded")])) == {}
+        cluster.run(cluster.store.beat(worker, {}))
+        scheduler, dead = cluster.join(), scheduler
+        cluster.recover(scheduler)  # the first round after a pause declares no node dead
+        assert cluster.lose(scheduler, dead).dead_nodes == [dead]
     assert len(set(ticks)) == 100
-    assert house.stored() == 1
+    assert cluster.stored() == 1
 
 
 def test_chg_04_a_sleeping_scheduler_notices_schedules_that_are_changed_from_outside(field):

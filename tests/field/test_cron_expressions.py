@@ -84,16 +84,16 @@ def test_crn_10_a_date_that_never_comes_is_rejected_when_the_schedule_is_created
     assert ticks("0 0 31 2,4 1", "UTC", NEW_YEAR, 2) == ["2027-02-01T00:00", "2027-02-08T00:00"]
 
 
-def test_crn_11_a_stored_schedule_that_never_fires_is_paused_with_a_reason(house):
+def test_crn_11_a_stored_schedule_that_never_fires_is_paused_with_a_reason(cluster):
     """Without the `except` around `advance` (`add` in sched/store/postgres/schedules/fire_schedules.py), every claim fails."""
-    scheduler = house.join()
-    bad, good = house.job(when=cron("0 0 1 1 *")), house.job()
-    house.submit(bad, good)
+    scheduler = cluster.join()
+    bad, good = cluster.job(when=cron("0 0 1 1 *")), cluster.job()
+    cluster.submit(bad, good)
     never = """update rota.job set schedule = '{"cron": "0 0 31 4 *"}', next_run_at = '0001-01-01Z' where id = %s"""
-    house.sql(never, bad.id)
-    assert [d.job_id for d in house.claim(scheduler)] == [good.id]
-    assert "never fires" in house.sql("select paused_reason from rota.pause where target = %s", bad.id)[0][0]
-    assert house.claim(scheduler) == []
+    cluster.sql(never, bad.id)
+    assert [d.job_id for d in cluster.claim(scheduler)] == [good.id]
+    assert "never fires" in cluster.sql("select paused_reason from rota.pause where target = %s", bad.id)[0][0]
+    assert cluster.claim(scheduler) == []
 
 
 @pytest.mark.parametrize("expression", ["0 0 30 2 *", "* * 31 2 *", "* * * 30 2 *"])

@@ -84,7 +84,7 @@ def test_dlq_02_a_length_limit_on_the_queue_of_dead_letters_loses_no_dead_run(fl
     FINISH (sched/store/postgres/runs/begin_and_end.py), the others would be lost.
     """
     broker_url = fleet.env["ROTA_BROKER"]
-    scheduler, worker = fleet.members
+    scheduler, worker = fleet.nodes
     fleet.until_connected()
     worker.send_signal(signal.SIGTERM)
     worker.wait(BOUND)

@@ -64,8 +64,8 @@ def test_dly_03_runs_whose_messages_the_ladder_cannot_deliver_are_reported_and_s
     """The queue is not bound to the ladder when 100 retries leave it. Without `{"alternate-exchange": PARKED}` in
     `shared_topology` (sched/broker/topology.py), they stay in their rung, and so does every later retry.
     """
-    fleet.members[0].terminate()
-    fleet.members[0].wait(BOUND)
+    fleet.nodes[0].terminate()
+    fleet.nodes[0].wait(BOUND)
     fleet.env["ROTA_RECONCILE_AFTER"] = "2"
     fleet.start("scheduler")
     fleet.until_connected()

@@ -72,7 +72,7 @@ def test_lse_18_every_run_ends_after_crashes_of_the_store_and_of_workers(make_po
 
 
 def test_lse_16_a_terminated_worker_keeps_its_lease_until_its_runs_have_ended(field):
-    """If `_membership` (workers/service.py) stopped the heartbeats before the drain, the second worker would begin the run again
+    """If `_registration` (workers/service.py) stopped the heartbeats before the drain, the second worker would begin the run again
     when the lease ends.
     """
     field.env["ROTA_DRAIN_TIMEOUT"] = "120"
@@ -130,7 +130,7 @@ def test_lse_12_a_zombie_that_wakes_up_cannot_commit_end_or_retry_a_run(field):
     Without `r.fence = x.xfence` in FINISH (sched/store/postgres/runs/begin_and_end.py), the zombie's transaction ends the other worker's
     run.
     """
-    field.env["ROTA_BROKER"] += "?heartbeat=2"  # the broker soon redelivers the messages of a frozen member
+    field.env["ROTA_BROKER"] += "?heartbeat=2"  # the broker soon redelivers the messages of a frozen node
     field.start("scheduler")
     zombie = field.start("worker")
     idle = field.start("worker", "--queue", "other")
@@ -142,15 +142,15 @@ def test_lse_12_a_zombie_that_wakes_up_cannot_commit_end_or_retry_a_run(field):
     inserted = """select count(*) from pg_stat_activity
         where datname = current_database() and state = 'idle in transaction' and query ~ 'insert into field_effect'"""
     field.until("the transaction to be open", lambda: field.value(inserted))  # a frozen connect would time out instead
-    for member in (zombie, idle):
-        field.freeze(member)
+    for node in (zombie, idle):
+        field.freeze(node)
     heir = field.start("worker")
     field.until("the other worker to execute them", lambda: all(field.executions(w) == 2 for w in WAYS))
     for way in WAYS:
         field.open(f"{way}-1")
-    for member in (zombie, idle):
-        member.send_signal(signal.SIGCONT)
-        field.until("the member to join under a new id", lambda: field.value(LIVE, member.pid))  # noqa: B023 - called at once
+    for node in (zombie, idle):
+        node.send_signal(signal.SIGCONT)
+        field.until("the member to join under a new id", lambda: field.value(LIVE, node.pid))  # noqa: B023 - called at once
     refused = "was taken from attempt 1"
     field.until("the zombie's commit to be refused", lambda: refused in field.log_of(zombie))
     counted = ("heartbeat", "transaction", "finish", "retry")
@@ -167,63 +167,63 @@ def test_lse_12_a_zombie_that_wakes_up_cannot_commit_end_or_retry_a_run(field):
     assert field.value("select attempt from rota.run where jsonb_array_length(errors) = 1") == 1
 
 
-def test_lse_03_recovery_is_taken_over_when_its_scheduler_dies_in_the_middle(house, store_url):
+def test_lse_03_recovery_is_taken_over_when_its_scheduler_dies_in_the_middle(cluster, store_url):
     """Without `skip locked` in TURN (sched/store/postgres/upkeep/sweep.py), the other schedulers wait for its lock."""
-    scheduler, worker, _, begun = house.started()
-    house.bed.silence(worker)
+    scheduler, worker, _, begun = cluster.started()
+    cluster.testbed.silence(worker)
     with closing(psycopg.connect(store_url)) as holder:
         holder.execute("update rota.duty set ran_at = clock_timestamp() where name = 'recovery'")
-        assert house.recover(scheduler).dead_members == []
-    while not (done := house.recover(scheduler)).dead_members:
+        assert cluster.recover(scheduler).dead_nodes == []
+    while not (done := cluster.recover(scheduler)).dead_nodes:
         pass  # until the server notices that the holder is gone
-    assert done.dead_members == [worker]
-    assert house.standing(begun.key).state == "waiting"
+    assert done.dead_nodes == [worker]
+    assert cluster.standing(begun.key).state == "waiting"
 
 
-def test_lse_04_thousands_of_runs_without_a_live_owner_are_found(house):
+def test_lse_04_thousands_of_runs_without_a_live_owner_are_found(cluster):
     """They began months ago, and their handlers and queues are unknown. Their owners died long ago, so without LOST
     (sched/store/postgres/upkeep/sweep.py) they would stay in state running for ever.
     """
-    scheduler = house.join()
-    house.sql(
+    scheduler = cluster.join()
+    cluster.sql(
         """insert into rota.run (job_id, scheduled_for, part, state, dispatch, fence, owner, queue, handler, args, due_at,
           claimed_at, begun_at)
         select gen_random_uuid(), t, n % 64, 'running', n, n, 10000 + n % 7, 'odd-' || n % 42, 'unknown-' || n % 42, '{}',
           t, t, t
         from generate_series(1, 5500) n, (select now() - interval '91 days' as t) x"""
     )
-    house.scan_all_runs()
-    assert [house.recover(scheduler).requeued for _ in range(2)] == [5000, 500]
-    assert house.run(house.store.status()).runs["running"] == 0
+    cluster.scan_all_runs()
+    assert [cluster.recover(scheduler).requeued for _ in range(2)] == [5000, 500]
+    assert cluster.run(cluster.store.status()).runs["running"] == 0
 
 
-def test_lse_06_no_run_is_too_long_while_its_worker_is_alive(house):
+def test_lse_06_no_run_is_too_long_while_its_worker_is_alive(cluster):
     """The run takes a month. Without `w.id is null` in LOST (sched/store/postgres/upkeep/sweep.py), recovery takes it from its
     worker.
     """
-    scheduler, _, _, begun = house.started()
+    scheduler, _, _, begun = cluster.started()
     for _ in range(2):
-        house.bed.pass_time(15 * 86400)
-        assert house.recover(scheduler).requeued == 0
-    assert house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")])) == {}
+        cluster.testbed.pass_time(15 * 86400)
+        assert cluster.recover(scheduler).requeued == 0
+    assert cluster.run(cluster.store.settle([End(begun.key, begun.fence, "succeeded")])) == {}
 
 
-def test_lse_09_a_run_whose_worker_was_lost_does_not_block_its_schedule(house):
+def test_lse_09_a_run_whose_worker_was_lost_does_not_block_its_schedule(cluster):
     """With `overlap=skip`, a live run blocks later ticks. Without REQUEUE (sched/store/postgres/upkeep/sweep.py), the lost run never
     ends, and every later tick is skipped.
     """
-    scheduler, lost, worker = house.join(), house.join("worker"), house.join("worker")
-    house.submit(house.job(when=Schedule(every=60, overlap="skip")))
-    house.bed.pass_time(61)
-    house.begin(lost, *house.claim(scheduler))
-    house.bed.pass_time(60)
-    assert house.claim(scheduler) == []
-    house.recover(scheduler)  # the first sweep after a pause declares no member dead
-    house.lose(scheduler, lost)
-    (begun,) = house.begin(worker, *house.claim(scheduler))
-    house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")]))
-    house.bed.pass_time(60)
-    assert len(house.claim(scheduler)) == 1
+    scheduler, lost, worker = cluster.join(), cluster.join("worker"), cluster.join("worker")
+    cluster.submit(cluster.job(when=Schedule(every=60, overlap="skip")))
+    cluster.testbed.pass_time(61)
+    cluster.begin(lost, *cluster.claim(scheduler))
+    cluster.testbed.pass_time(60)
+    assert cluster.claim(scheduler) == []
+    cluster.recover(scheduler)  # the first sweep after a pause declares no node dead
+    cluster.lose(scheduler, lost)
+    (begun,) = cluster.begin(worker, *cluster.claim(scheduler))
+    cluster.run(cluster.store.settle([End(begun.key, begun.fence, "succeeded")]))
+    cluster.testbed.pass_time(60)
+    assert len(cluster.claim(scheduler)) == 1
 
 
 def cut_off(field, relay):
@@ -384,7 +384,7 @@ def test_lse_19_a_worker_exits_although_a_coroutine_swallows_its_cancel(field):
 def test_lse_19_a_coroutine_that_blocks_the_event_loop_costs_one_worker_and_no_other_run(field):
     """No timeout, cancel or signal can stop it. The next worker runs it in an isolated process.
 
-    Without `self.hand_back(self._silent)` (sched/member/heartbeat.py), both runs lose their worker, and the next worker blocks,
+    Without `self.hand_back(self._silent)` (sched/node/heartbeat.py), both runs lose their worker, and the next worker blocks,
     too.
     """
     field.start("scheduler")

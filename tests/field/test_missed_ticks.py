@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from rota import Client
-from rota.sched.store.conformance import House
+from rota.sched.store.conformance import Cluster
 from rota.sched.timing.schedule import cron, every
 
 from tests.clock import clock_of
@@ -21,8 +21,8 @@ MONDAY = datetime(2027, 6, 7, tzinfo=UTC)
 @pytest.fixture
 def year(store_url):
     for clock in clock_of(store_url, MONDAY):
-        with closing(PostgresTestbed(clock.url)) as bed, closing(House(bed)) as house:
-            yield Year(clock, house)
+        with closing(PostgresTestbed(clock.url)) as testbed, closing(Cluster(testbed)) as cluster:
+            yield Year(clock, cluster)
 
 
 @pytest.fixture
@@ -180,7 +180,7 @@ async def test_mis_17_a_scheduler_that_is_too_slow_skips_old_ticks_and_catches_u
         await year.work()
 
     def lag():
-        return year.house.run(year.house.store.status()).lag["oldest_due_s"]
+        return year.cluster.run(year.cluster.store.status()).lag["oldest_due_s"]
 
     assert lag() >= 30
     year.dispatcher.batch = 500

@@ -29,7 +29,7 @@ def clock(store_url):
 
 @pytest.fixture
 def timed(clock, store_url, broker_url, tmp_path):
-    """A fleet without members, whose store's clock the test controls."""
+    """A fleet without nodes, whose store's clock the test controls."""
     with fleet_on(store_url, broker_url, tmp_path) as fleet:
         fleet.env["ROTA_STORE"] = clock.url
         yield fleet
@@ -85,7 +85,7 @@ def test_mis_10_a_weekly_interval_runs_once_a_week_although_the_scheduler_restar
 
 
 def test_mis_13_schedules_go_on_by_themselves_after_a_long_outage_of_the_store(make_postgres, broker_url, tmp_path):
-    """It is longer than leases and grace. Without `except RotaError` around `_membership` (sched/scheduler/service.py), the
+    """It is longer than leases and grace. Without `except RotaError` around `_registration` (sched/scheduler/service.py), the
     process ends.
     """
     server = make_postgres()

@@ -233,9 +233,9 @@ def test_handlers_know_how_many_ticks_were_missed(field):
         refs = [client.submit(each.call(key=each.name), every(1)) for each in (records_missed, records_missed_isolated)]
         on_time = "select count(distinct key) from field_missed where missed = 0 and not catchup"
         field.until("both to run on time", lambda: field.value(on_time) == 2)
-        for member in field.members:
-            member.terminate()
-            member.wait(BOUND)
+        for node in field.nodes:
+            node.terminate()
+            node.wait(BOUND)
         due = "select count(*) from rota.job where scheduled_for < clock_timestamp() - interval '5 s'"
         field.until("ticks to be missed", lambda: field.value(due) == 2)
         field.start("scheduler")

@@ -34,7 +34,7 @@ def test_pgc_01_everything_works_behind_a_pooler_in_transaction_mode(
         with Client.open(pooler.url) as client:
             for n in range(0, 500, 50):
                 client.submit_many([effect.call(key=f"k{n + m}") for m in range(50)])
-            fleet.members[0].kill()
+            fleet.nodes[0].kill()
             for n in range(20):
                 client.submit(flaky_effect.call(key=f"f{n}", times=1))
         fleet.until_connected()
@@ -43,7 +43,7 @@ def test_pgc_01_everything_works_behind_a_pooler_in_transaction_mode(
         assert fleet.value("select count(*) from demo_effect") == 520
         assert fleet.value("select count(distinct key) from demo_effect") == 520
         assert fleet.value("select max(attempt) from demo_effect where key like 'k%%'") == 1
-        assert "behind a pooler" in fleet.log_of(fleet.members[1])
+        assert "behind a pooler" in fleet.log_of(fleet.nodes[1])
 
 
 COMMITS = {
@@ -115,15 +115,15 @@ def test_repeated_short_outages_of_the_store_lose_no_job_and_end_no_process(stor
         rows = fleet.db.execute("select key, count(*) from demo_effect group by key").fetchall()
         assert dict(rows) == {f"{n}-{m}": 1 for n in range(10) for m in range(10)}
         assert fleet.value("select count(*) from rota.history where outcome <> 'succeeded'") == 0
-        assert [member.poll() for member in fleet.members] == [None, None]
-        assert not any("Traceback" in fleet.log_of(member) for member in fleet.members)
+        assert [node.poll() for node in fleet.nodes] == [None, None]
+        assert not any("Traceback" in fleet.log_of(node) for node in fleet.nodes)
         fleet.until("the sessions that were cut off to end", lambda: not fleet.db.execute(MORE_THAN_TWO).fetchall())
 
 
 def test_pgc_03_connections_to_a_store_that_became_read_only_are_closed(fleet):
     """After a failover, connections to the old primary may survive, but it refuses every write.
 
-    Without `errors.ReadOnlySqlTransaction` in `_LOST` (sched/store/postgres/connections/link.py), they are used for ever.
+    Without `errors.ReadOnlySqlTransaction` in `_LOST` (sched/store/postgres/connections/connection.py), they are used for ever.
     """
     database = fleet.value("select current_database()")
     fleet.db.execute(f"alter database {database} set default_transaction_read_only = on")
@@ -132,40 +132,40 @@ def test_pgc_03_connections_to_a_store_that_became_read_only_are_closed(fleet):
         " and application_name like 'rota %'"
     )
     assert "read-only" in fleet.rota("submit", "effect", "--args", '{"key": "k"}', code=3)
-    fleet.until("both to be refused", lambda: all("read-only" in fleet.log_of(m) for m in fleet.members))
+    fleet.until("both to be refused", lambda: all("read-only" in fleet.log_of(m) for m in fleet.nodes))
     fleet.db.execute(f"alter database {database} reset default_transaction_read_only")
     fleet.rota("submit", "effect", "--args", '{"key": "k"}')
     fleet.until("the effect", lambda: fleet.effects("k") == 1)
-    assert [member.poll() for member in fleet.members] == [None, None]
+    assert [node.poll() for node in fleet.nodes] == [None, None]
 
 
 @pytest.mark.parametrize("first", ["the handler", "the completion"])
-def test_pgc_03_handlers_connections_to_a_read_only_store_are_closed(house, first):
+def test_pgc_03_handlers_connections_to_a_read_only_store_are_closed(cluster, first):
     """The first refused write is the handler's own or the completion of its run.
 
     Without `context.is_disconnect = True` (sched/store/postgres/connections/engines.py), the pool returns the same connection again.
     """
-    *_, begun = house.started()
-    finish = house.store.settle([End(begun.key, begun.fence, "succeeded")])
-    (database,) = house.sql("select current_database()")[0]
-    house.sql("create table mine (n int)")
-    engine = house.store.engine("handlers", 1)
+    *_, begun = cluster.started()
+    finish = cluster.store.settle([End(begun.key, begun.fence, "succeeded")])
+    (database,) = cluster.sql("select current_database()")[0]
+    cluster.sql("create table mine (n int)")
+    engine = cluster.store.engine("handlers", 1)
 
     def work():
         with engine.connect() as connection:
             if first == "the handler":
                 connection.execute(sa.text("insert into mine values (1)"))
-            house.store.drive(connection, finish)
+            cluster.store.drive(connection, finish)
             connection.commit()
 
-    house.sql(f"alter database {database} set default_transaction_read_only = on")
+    cluster.sql(f"alter database {database} set default_transaction_read_only = on")
     with pytest.raises((sa.exc.DBAPIError, psycopg.Error), match="read-only"):
         work()
-    with psycopg.connect(house.bed.url, options="-c default_transaction_read_only=off") as admin:
+    with psycopg.connect(cluster.testbed.url, options="-c default_transaction_read_only=off") as admin:
         admin.execute(f"alter database {database} reset default_transaction_read_only")
     work()
     engine.dispose()
-    assert house.outcomes(begun.key.job_id) == ["succeeded"]
+    assert cluster.outcomes(begun.key.job_id) == ["succeeded"]
 
 
 REPLICATED = ("rota.job", "rota.run", "rota.history", "rota.key", "demo_effect")
@@ -206,9 +206,9 @@ def test_pgc_04_a_run_that_waits_again_after_a_failover_is_found_without_its_mes
 
 def test_pgc_04_jobs_run_again_if_a_failover_lost_the_record_of_their_runs(fleet):
     """The standby lags behind when it takes over, but the broker does not. CLAIM (sched/store/postgres/runs/claim.py) depends on
-    nothing but the store, and no member remembers anything that would keep a job from running again.
+    nothing but the store, and no node remembers anything that would keep a job from running again.
     """
-    scheduler, _ = fleet.members
+    scheduler, _ = fleet.nodes
     scheduler.send_signal(signal.SIGSTOP)
     with Client.open(fleet.store) as client:
         for n in range(20):
@@ -225,4 +225,4 @@ def test_pgc_04_jobs_run_again_if_a_failover_lost_the_record_of_their_runs(fleet
     assert dict(effects) == {f"e{n}": 1 for n in range(20)}
     again = "select count(*), count(distinct (key, job, tick)) from demo_plain"
     assert fleet.db.execute(again).fetchone() == (40, 20)
-    assert [member.poll() for member in fleet.members] == [None, None]
+    assert [node.poll() for node in fleet.nodes] == [None, None]

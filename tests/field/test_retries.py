@@ -9,7 +9,7 @@ from itertools import pairwise
 
 import pika
 import pytest
-from rota.sched.broker.rabbitmq.link import BrokerLink
+from rota.sched.broker.rabbitmq.reconnecting import RabbitConnection
 from rota.sched.broker.topology import DEAD, PARKED, STRAY, delay_route, work_queue
 
 from tests.conftest import BOUND
@@ -23,20 +23,20 @@ async def test_rty_05_no_queue_drops_or_moves_a_message_that_is_returned_many_ti
     """A message is returned by rejecting it, or by closing its channel. Without `"x-delivery-limit": DELIVERY_LIMIT` in `_quorum`
     (sched/broker/topology.py), RabbitMQ 4 drops it after 20 returns.
     """
-    link = BrokerLink(broker_url, "declares")
-    await link.start(BOUND)
-    assert await link.declare() == []
-    assert await link.declare_work_queue("demo") is None
-    await link.close()
+    connection = RabbitConnection(broker_url, "declares")
+    await connection.start(BOUND)
+    assert await connection.declare() == []
+    assert await connection.declare_work_queue("demo") is None
+    await connection.close()
     ends = [queue.name for queue in QUEUES if queue.name not in RUNGS]
     targets = {name: ("", name) for name in [work_queue("demo"), *ends]}
     targets |= {name: delay_route(2**k, "demo") for k, name in enumerate(sorted(RUNGS))}
-    with pika.BlockingConnection(pika.URLParameters(broker_url)) as connection:
+    with pika.BlockingConnection(pika.URLParameters(broker_url)) as driver:
         for queue, route in targets.items():
-            publishing = connection.channel()
+            publishing = driver.channel()
             publishing.confirm_delivery()
             publishing.basic_publish(*route, b"{}", pika.BasicProperties(delivery_mode=2), mandatory=True)
-            give_back(connection, queue)
+            give_back(driver, queue)
     # By now, the messages of short rungs have moved on to the work queue.
     assert ready(broker_url, *targets) == len(targets)
     assert ready(broker_url, DEAD) == ready(broker_url, PARKED) == 1
@@ -62,7 +62,7 @@ def test_rty_07_an_unusable_message_that_cannot_be_parked_is_redelivered_once_a_
     thousands a second. Messages that can be used are limited by the attempts of their run, which the ledger counts.
     """
     fleet.until_connected()
-    worker = fleet.members[1]
+    worker = fleet.nodes[1]
     with channel(fleet.env["ROTA_BROKER"]) as admin:
         admin.queue_unbind(PARKED, STRAY, "")
         admin.basic_publish("", QUEUE, b"what?")

@@ -11,18 +11,18 @@ from rota.sched.model.attempts import End
 
 
 @pytest.mark.parametrize("attempt", [16, 17, 40, 46, 47, 63, 64, 1024, 1025, 1999])
-def test_rty_01_rty_02_the_delay_is_capped_without_overflow_and_the_run_stays_valid(house, attempt):
+def test_rty_01_rty_02_the_delay_is_capped_without_overflow_and_the_run_stays_valid(cluster, attempt):
     """Without `min(max(failures, 1) - 1, 64)` (sched/model/policy.py), the power overflows."""
-    *_, begun = house.started()
-    house.sql("update rota.run set attempt = %s", attempt)
+    *_, begun = cluster.started()
+    cluster.sql("update rota.run set attempt = %s", attempt)
     policy = Retry(attempts=2000, base=5, cap="1h")
     seconds = policy.delay(attempt, 1 - 2**-53)
     assert 3599 < seconds <= 3600
-    before = house.now()
-    assert house.run(house.store.settle([End(begun.key, begun.fence, "retry", seconds=seconds)])) == {}
-    standing = house.standing(begun.key)
+    before = cluster.now()
+    assert cluster.run(cluster.store.settle([End(begun.key, begun.fence, "retry", seconds=seconds)])) == {}
+    standing = cluster.standing(begun.key)
     assert standing.state == "retrying"
-    assert 3599 - (house.now() - before).total_seconds() < standing.seconds <= 3600
+    assert 3599 - (cluster.now() - before).total_seconds() < standing.seconds <= 3600
 
 
 def test_rty_08_a_retry_waits_for_its_own_delay_and_not_for_the_jobs_delay_again(field):

@@ -15,18 +15,18 @@ from rota import Client, after, every
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
 from rota.sched.store.conformance.testbed import LEASE
-from rota.sched.store.values import NewMember
+from rota.sched.store.values import NewNode
 from rota.sched.timing.schedule import Schedule
 
 from tests.conftest import BOUND
 from tests.field.conftest import at_once
 from tests.integration.conftest import fleet_on
 
-SAME = NewMember("scheduler", "one-host", 7, "0")
+SAME = NewNode("scheduler", "one-host", 7, "0")
 
 
 def test_sgl_01_a_scheduler_that_cannot_claim_leaves_the_work_to_others(store_url, broker_url, tmp_path, make_role):
-    """Without `await tolerant(log, "cannot deregister", self._leave())` (sched/scheduler/service.py), it stays a live member after its
+    """Without `await tolerant(log, "cannot deregister", self._leave())` (sched/scheduler/service.py), it stays a live node after its
     claim has failed, and its share of the jobs is never claimed.
     """
     with fleet_on(store_url, broker_url, tmp_path) as fleet:
@@ -43,37 +43,37 @@ def test_sgl_01_a_scheduler_that_cannot_claim_leaves_the_work_to_others(store_ur
         assert fleet.value("select count(*) from demo_effect") == 200
 
 
-def test_sgl_03_sgl_07_members_with_the_same_host_and_pid_are_distinct(house):
+def test_sgl_03_sgl_07_nodes_with_the_same_host_and_pid_are_distinct(cluster):
     """They differ in `id bigint generated always as identity` of `rota.member`
     (sched/store/postgres/migrations/0001_tenses.sql).
     """
-    members = [house.run(house.store.join(SAME)) for _ in range(3)]
-    assert len(set(members)) == 3
-    house.submit(*(house.job() for _ in range(30)))
-    claims = at_once(house, 3, lambda link, n: link.run(house.scheduling.claim(members[n], (), 100)))
+    nodes = [cluster.run(cluster.store.join(SAME)) for _ in range(3)]
+    assert len(set(nodes)) == 3
+    cluster.submit(*(cluster.job() for _ in range(30)))
+    claims = at_once(cluster, 3, lambda connection, n: connection.run(cluster.scheduling.claim(nodes[n], (), 100)))
     assert sum(len(c.dispatches) for c in claims) == len({d.job_id for c in claims for d in c.dispatches}) == 30
 
 
-def test_sgl_04_lost_rows_of_duties_are_restored_and_no_job_is_claimed_twice(house):
-    """Two members claim from every partition. Then the rows of the duties are deleted.
+def test_sgl_04_lost_rows_of_duties_are_restored_and_no_job_is_claimed_twice(cluster):
+    """Two nodes claim from every partition. Then the rows of the duties are deleted.
 
-    Without `ROWS` (sched/store/postgres/upkeep/housekeeping.py), no member is declared dead any more.
+    Without `ROWS` (sched/store/postgres/upkeep/housekeeping.py), no node is declared dead any more.
     """
-    one, other = house.join(), house.join()
-    house.submit(*(house.job() for _ in range(50)))
-    claims = [house.claim(member, limit=30) for member in (one, other)]
+    one, other = cluster.join(), cluster.join()
+    cluster.submit(*(cluster.job() for _ in range(50)))
+    claims = [cluster.claim(node, limit=30) for node in (one, other)]
     assert len({d.job_id for c in claims for d in c}) == 50
-    house.sql("delete from rota.duty")
-    worker = house.join("worker")
-    house.keep_house()
-    house.recover(one)  # the first sweep declares no member dead
-    assert house.lose(one, worker).dead_members == [worker]
+    cluster.sql("delete from rota.duty")
+    worker = cluster.join("worker")
+    cluster.run_housekeeping()
+    cluster.recover(one)  # the first sweep declares no node dead
+    assert cluster.lose(one, worker).dead_nodes == [worker]
 
 
 def test_sgl_06_a_scheduler_process_survives_a_long_suspension(store_url, broker_url, tmp_path):
     """It is suspended for longer than its lease, loses its connections to the store, and is declared dead.
 
-    Without the loop around `_membership` (sched/scheduler/service.py), the process ends.
+    Without the loop around `_registration` (sched/scheduler/service.py), the process ends.
     """
     with fleet_on(store_url, broker_url, tmp_path) as fleet:
         fleet.env["ROTA_LEASE"] = "3"
@@ -114,7 +114,7 @@ def test_sgl_09_ticks_go_on_when_the_scheduler_that_claims_them_is_killed(fleet)
     live = "select pid from rota.member where kind = 'scheduler' and state = 'live' order by id"
     pids = [pid for (pid,) in fleet.db.execute(live)]
     pid = pids[int(ref.id[-2:], 16) % 64 % 3]
-    next(member for member in fleet.members if member.pid == pid).kill()
+    next(node for node in fleet.nodes if node.pid == pid).kill()
     killed = fleet.value("select clock_timestamp()")
     later = "select count(*) from demo_effect where tick > %s + interval '2 s'"
     fleet.until("ticks again", lambda: fleet.value(later, killed) > 3)
@@ -124,57 +124,59 @@ def test_sgl_09_ticks_go_on_when_the_scheduler_that_claims_them_is_killed(fleet)
     assert fleet.value("select count(*) - count(distinct tick) from demo_effect") == 0
 
 
-def test_sgl_10_schedulers_that_claim_at_the_same_time_run_each_tick_once(house):
+def test_sgl_10_schedulers_that_claim_at_the_same_time_run_each_tick_once(cluster):
     """Four schedulers walk the same lanes. Without `for update skip locked` in CLAIM (sched/store/postgres/runs/claim.py), they
     record the same missed ticks several times.
     """
-    jobs = [house.job(when=Schedule(every=60, misfire="run_latest")) for _ in range(1000)]
-    house.submit(*jobs)
-    house.bed.pass_time(600)
-    members = [house.join() for _ in range(4)]
+    jobs = [cluster.job(when=Schedule(every=60, misfire="run_latest")) for _ in range(1000)]
+    cluster.submit(*jobs)
+    cluster.testbed.pass_time(600)
+    nodes = [cluster.join() for _ in range(4)]
 
-    def claim(link, n):
+    def claim(connection, n):
         found = []
-        link.run(house.scheduling.claim(members[n], (), 50))
-        while fired := link.run(house.scheduling.fire(members[n], 50)).dispatches:
+        connection.run(cluster.scheduling.claim(nodes[n], (), 50))
+        while fired := connection.run(cluster.scheduling.fire(nodes[n], 50)).dispatches:
             found += fired
         return found
 
-    found = [d.job_id for dispatches in at_once(house, 4, claim) for d in dispatches]
-    house.claim(members[0], limit=5000)
+    found = [d.job_id for dispatches in at_once(cluster, 4, claim) for d in dispatches]
+    cluster.claim(nodes[0], limit=5000)
     assert Counter(found) == dict.fromkeys((job.id for job in jobs), 1)
-    assert house.sql("select count(*), count(distinct job_id) from rota.history") == [(1000, 1000)]
+    assert cluster.sql("select count(*), count(distinct job_id) from rota.history") == [(1000, 1000)]
 
 
-def test_sgl_12_schedulers_that_poll_too_early_and_too_often_get_each_tick_once(house):
+def test_sgl_12_schedulers_that_poll_too_early_and_too_often_get_each_tick_once(cluster):
     """Two schedulers poll continuously for three seconds, and their runs end at once.
 
     Without `set scheduled_for = x.next` in ADVANCE (sched/store/postgres/schedules/fire_schedules.py), each poll gets the same tick again.
     """
-    jobs = [house.job(when=Schedule(every=1, misfire="run_all")) for _ in range(50)]
-    house.submit(*jobs)
-    members = [(house.join(), house.join("worker")) for _ in range(2)]
+    jobs = [cluster.job(when=Schedule(every=1, misfire="run_all")) for _ in range(50)]
+    cluster.submit(*jobs)
+    nodes = [(cluster.join(), cluster.join("worker")) for _ in range(2)]
     end, bound = time.monotonic() + 3.2, time.monotonic() + BOUND
     least = "select count(*) from (select from rota.history group by job_id having count(*) >= 2) x"
 
     def over():
         """Whether the time is over and each schedule has had two ticks. A machine that pauses may need longer."""
         now = time.monotonic()
-        return now > end and (now > bound or house.sql(least) == [(50,)])
+        return now > end and (now > bound or cluster.sql(least) == [(50,)])
 
-    def work(link, n):
-        (scheduler, worker), dice = members[n], random.Random(n)
+    def work(connection, n):
+        (scheduler, worker), dice = nodes[n], random.Random(n)
         while not over():
-            link.run(house.scheduling.claim(scheduler, (), 100))
-            dispatches = link.run(house.scheduling.fire(scheduler, 100)).dispatches
+            connection.run(cluster.scheduling.claim(scheduler, (), 100))
+            dispatches = connection.run(cluster.scheduling.fire(scheduler, 100)).dispatches
             refs = [(RunKey(d.job_id, d.scheduled_for), d.dispatch) for d in dispatches]
-            begun = link.run(house.store.begin(worker, refs)).begun if refs else []
-            link.run(house.store.settle([End(b.key, b.fence, "succeeded") for b in begun]))
+            begun = connection.run(cluster.store.begin(worker, refs)).begun if refs else []
+            connection.run(cluster.store.settle([End(b.key, b.fence, "succeeded") for b in begun]))
             time.sleep(dice.uniform(0, 0.02))
 
-    at_once(house, 2, work)
+    at_once(cluster, 2, work)
     for job in jobs:
-        ticks = [t for (t,) in house.sql("select scheduled_for from rota.history where job_id = %s order by 1", job.id)]
+        ticks = [
+            t for (t,) in cluster.sql("select scheduled_for from rota.history where job_id = %s order by 1", job.id)
+        ]
         assert len(ticks) >= 2
         assert {(b - a).total_seconds() for a, b in itertools.pairwise(ticks)} == {1}
 
@@ -225,24 +227,24 @@ def test_sgl_13_lse_15_pgc_07_wrong_clocks_of_hosts_do_not_matter(fleet_with_clo
     )
 
 
-def test_sgl_15_pgl_04_claims_of_the_same_jobs_cause_no_errors_and_no_waits(make_postgres, house_on):
+def test_sgl_15_pgl_04_claims_of_the_same_jobs_cause_no_errors_and_no_waits(make_postgres, cluster_on):
     """Thirty schedulers walk the same lanes and sweep at the same time, on a server that logs errors and lock waits.
 
     Without `skip locked` in CLAIM or in TURN (sched/store/postgres/upkeep/sweep.py), they queue up.
     """
     server = make_postgres(settings={"log_lock_waits": "on", "deadlock_timeout": "50ms"})
-    house = house_on(server.url)
-    house.submit(*(house.job(when=Schedule(every=60)) for _ in range(300)))
-    members = [house.join() for _ in range(30)]
+    cluster = cluster_on(server.url)
+    cluster.submit(*(cluster.job(when=Schedule(every=60)) for _ in range(300)))
+    nodes = [cluster.join() for _ in range(30)]
 
-    def tick(link, n):
+    def tick(connection, n):
         for _ in range(5):
-            link.run(house.store.sweep(LEASE, [], 0))
-            link.run(house.scheduling.claim(members[n], (), 20))
+            connection.run(cluster.store.sweep(LEASE, [], 0))
+            connection.run(cluster.scheduling.claim(nodes[n], (), 20))
 
     for _ in range(2):
-        house.bed.pass_time(60)
-        at_once(house, 30, tick)
+        cluster.testbed.pass_time(60)
+        at_once(cluster, 30, tick)
     log = server.log.read_text(encoding="utf-8")
     assert "ERROR" not in log
     assert "advisory" not in log
@@ -254,18 +256,18 @@ def test_sgl_15_pgl_04_claims_of_the_same_jobs_cause_no_errors_and_no_waits(make
     assert not waits, "a session waited for more than 50 ms"
 
 
-def test_sgl_16_a_tick_whose_history_was_deleted_is_not_claimed_again(house):
+def test_sgl_16_a_tick_whose_history_was_deleted_is_not_claimed_again(cluster):
     """The schedule's cursor is past the tick. Without `scheduled_for = x.next` in ADVANCE (sched/store/postgres/schedules/fire_schedules.py), the
     tick is claimed again.
     """
-    first, late, worker = house.join(), house.join(), house.join("worker")
-    repeated = house.job(when=Schedule(every=60))
-    once = house.job(key="k")
-    house.submit(repeated, once)
-    house.bed.pass_time(61)
-    begun = house.begin(worker, *house.claim(first))
-    house.run(house.store.settle([End(b.key, b.fence, "succeeded") for b in begun]))
-    house.sql("truncate rota.history")
-    assert house.claim(late) == []
-    (answer,) = house.submit(house.job(key="k"))
+    first, late, worker = cluster.join(), cluster.join(), cluster.join("worker")
+    repeated = cluster.job(when=Schedule(every=60))
+    once = cluster.job(key="k")
+    cluster.submit(repeated, once)
+    cluster.testbed.pass_time(61)
+    begun = cluster.begin(worker, *cluster.claim(first))
+    cluster.run(cluster.store.settle([End(b.key, b.fence, "succeeded") for b in begun]))
+    cluster.sql("truncate rota.history")
+    assert cluster.claim(late) == []
+    (answer,) = cluster.submit(cluster.job(key="k"))
     assert (answer.id, answer.duplicate) == (once.id, True)

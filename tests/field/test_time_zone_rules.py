@@ -100,16 +100,16 @@ def test_tzd_07_an_unknown_zone_is_rejected_with_a_suggestion(tz, message):
     assert next_tick(Schedule(cron="0 9 * * *", tz="EST5EDT"), STORED, STORED) == STORED + 7 * HOUR
 
 
-def test_tzd_07_a_zone_that_no_longer_exists_pauses_only_its_own_schedule(house):
+def test_tzd_07_a_zone_that_no_longer_exists_pauses_only_its_own_schedule(cluster):
     """Without the `except` around `advance` (`add` in sched/store/postgres/schedules/fire_schedules.py), every claim fails."""
-    scheduler = house.join()
-    gone, good = house.job(when=cron("0 9 * * *")), house.job()
-    house.submit(gone, good)
+    scheduler = cluster.join()
+    gone, good = cluster.job(when=cron("0 9 * * *")), cluster.job()
+    cluster.submit(gone, good)
     unknown = """update rota.job set schedule = '{"cron": "0 9 * * *", "tz": "Asia/Atlantis"}',
       next_run_at = now() - interval '1 minute' where id = %s"""
-    house.sql(unknown, gone.id)
-    assert [d.job_id for d in house.claim(scheduler)] == [good.id]
-    paused, reason = house.sql(
+    cluster.sql(unknown, gone.id)
+    assert [d.job_id for d in cluster.claim(scheduler)] == [good.id]
+    paused, reason = cluster.sql(
         "select paused, paused_reason from rota.job left join rota.pause on target = id::text where id = %s", gone.id
     )[0]
     assert paused

@@ -11,7 +11,7 @@ from urllib.parse import quote, urlsplit, urlunsplit
 
 import psycopg
 from app import prepare
-from members import Members
+from nodes import Nodes
 from psycopg import sql
 from servers import NotReady, Services
 from servers.databases import create_database, drop_database
@@ -25,12 +25,12 @@ ROOT = Path(__file__).resolve().parents[2]
 KINDS = (*["scheduler"] * 2, *["worker"] * 2)
 SETTINGS = {"ROTA_LEASE": "30", "ROTA_BEAT": "2"}
 START = 120.0
-"""Seconds until the members must have started."""
+"""Seconds until the nodes must have started."""
 PAGE = os.sysconf("SC_PAGE_SIZE")
 
 
-class Place:
-    """The members, and the URLs and passwords of their servers. Create it with `open_place`."""
+class Target:
+    """The nodes, and the URLs and passwords of their servers. Create it with `open_place`."""
 
     def __init__(self, store: str, broker: str, management: Management, logs: Path) -> None:
         self.store = store
@@ -38,23 +38,23 @@ class Place:
         self.passwords = [str(urlsplit(url).password) for url in (store, broker)]
         self.logs = logs
         self._management = management
-        self.members = Members(store, broker, logs, **SETTINGS)
+        self.nodes = Nodes(store, broker, logs, **SETTINGS)
         self.database = psycopg.connect(store, autocommit=True)
 
     def start(self) -> None:
-        """Start the members and wait until they accept work. Raises `NotReady`."""
-        self.members.rota("migrate")
+        """Start the nodes and wait until they accept work. Raises `NotReady`."""
+        self.nodes.rota("migrate")
         prepare(self.store)
         for kind in KINDS:
-            self.members.start(kind)
+            self.nodes.start(kind)
         ready = "select exists(select from rota.handler) and exists(select from rota.member where kind = 'scheduler' and state = 'live')"
         if not wait_until(lambda: self.value(ready) and self._connected(), START):
             raise NotReady(f"the members did not start within {START:.0f} s: see {self.logs}")
 
     def _connected(self) -> bool:
-        """Whether both connections of each member are up. Before that, the exchange for commands may be missing."""
+        """Whether both connections of each node are up. Before that, the exchange for commands may be missing."""
         logs = [path.read_text(encoding="utf-8") for path in self.logs.glob("*.log")]
-        return len(logs) == len(KINDS) and all(log.count('message="broker link') >= 2 for log in logs)
+        return len(logs) == len(KINDS) and all(log.count('message="broker connection') >= 2 for log in logs)
 
     def value(self, query: str, *params: Any) -> Any:
         """Query one value."""
@@ -62,15 +62,15 @@ class Place:
         return row[0] if row else None
 
     def resident(self) -> dict[int, float]:
-        """Return the resident memory of each live member in megabytes, by process id."""
+        """Return the resident memory of each live node in megabytes, by process id."""
         return {
-            member.pid: int(Path(f"/proc/{member.pid}/statm").read_text(encoding="ascii").split()[1]) * PAGE / 1e6
-            for member in self.members.alive
-            if member.process.poll() is None
+            node.pid: int(Path(f"/proc/{node.pid}/statm").read_text(encoding="ascii").split()[1]) * PAGE / 1e6
+            for node in self.nodes.alive
+            if node.process.poll() is None
         }
 
     def silent(self) -> list[int]:
-        """Return the process ids of members whose last heartbeat is older than half a lease."""
+        """Return the process ids of nodes whose last heartbeat is older than half a lease."""
         late = (
             "select coalesce(array_agg(pid), '{}') from rota.member where beat_at < clock_timestamp() - interval '15 s'"
         )
@@ -82,14 +82,14 @@ class Place:
         self._management.request("DELETE", f"/api/queues/{vhost}/rota.parked/contents")
 
     def log_lines(self) -> Iterator[tuple[str, str]]:
-        """Yield each line of the members' logs, with the name of the file."""
+        """Yield each line of the nodes' logs, with the name of the file."""
         for log in sorted(self.logs.glob("*.log")):
             for line in log.read_text(encoding="utf-8", errors="replace").splitlines():
                 yield log.name, line
 
 
 @contextmanager
-def open_place(logs: Path) -> Iterator[Place]:
+def open_place(logs: Path) -> Iterator[Target]:
     """Set up a place on the checkout's servers and remove it at the end."""
     name = f"rota_fuzz_{secrets.token_hex(4)}"
     with ExitStack() as stack:
@@ -97,9 +97,9 @@ def open_place(logs: Path) -> Iterator[Place]:
         management = Management(urls.broker, urls.management)
         store = _database(stack, urls.store, name)
         broker = _vhost(stack, management, name)
-        place = Place(store, broker, management, logs)
+        place = Target(store, broker, management, logs)
         stack.callback(place.database.close)
-        stack.callback(place.members.stop)
+        stack.callback(place.nodes.stop)
         place.start()
         yield place
 

@@ -6,7 +6,7 @@ doors: the Python client, the command line, settings, AMQP commands, Rota's own 
 The run fails if
 
 - a valid job is late or has no effect
-- a member exits, stops its heartbeat, or uses much more memory
+- a node exits, stops its heartbeat, or uses much more memory
 - an input causes an unexpected error or a misleading one
 - a log, an answer or an output shows a secret
 
@@ -36,7 +36,7 @@ from amqp_doors import AmqpDoor, WorkDoor  # noqa: E402 - found by the line abov
 from client_door import ClientDoor  # noqa: E402
 from command_door import CommandDoor  # noqa: E402
 from door import Door, Fault  # noqa: E402
-from place import Place, open_place  # noqa: E402
+from place import Target, open_place  # noqa: E402
 from rows_door import RowsDoor  # noqa: E402
 from servers import signals  # noqa: E402
 from servers.errors import ServerError  # noqa: E402
@@ -53,7 +53,7 @@ QUIET = 30.0
 SETTLE = 180.0
 """Seconds to wait at the end for answers and effects."""
 GROWTH = 50.0
-"""Megabytes by which a member's memory may grow."""
+"""Megabytes by which a node's memory may grow."""
 LATER = 2.0
 """The lateness may grow by this factor from the quiet to the hostile phase."""
 SLOW = 60.0
@@ -71,7 +71,7 @@ def draw(doors: Sequence[Door], seed: int, count: int) -> Iterator[tuple[Door, s
 class Run:
     """One fuzz run."""
 
-    def __init__(self, place: Place, options: argparse.Namespace) -> None:
+    def __init__(self, place: Target, options: argparse.Namespace) -> None:
         self.place = place
         self.options = options
         self.marker = f"marker-{secrets.token_hex(12)}"
@@ -98,7 +98,7 @@ class Run:
                     rows,
                 ]
                 load = Load(self.place, valid, self.marker)
-                time.sleep(self.options.quiet / 2)  # the first jobs are late because the members are still connecting
+                time.sleep(self.options.quiet / 2)  # the first jobs are late because the nodes are still connecting
                 load.phase = "quiet"
                 time.sleep(self.options.quiet)
                 before = self.place.resident()
@@ -114,7 +114,7 @@ class Run:
         return self._figures(load, before)
 
     def _attack(self, doors: Sequence[Door]) -> None:
-        os.nice(10)  # this process stands for hosts of other teams, which do not share their CPU with the members
+        os.nice(10)  # this process stands for hosts of other teams, which do not share their CPU with the nodes
         end = time.monotonic()
         for door, target, kind in draw(doors, self.options.seed, self.options.n):
             self.inputs.setdefault(door.name, Counter())[kind] += 1
@@ -165,7 +165,7 @@ class Run:
 
 
 def main() -> int:
-    """Run the fuzzer and return the exit status. Stop the members and remove the database at the end, also after a signal."""
+    """Run the fuzzer and return the exit status. Stop the nodes and remove the database at the end, also after a signal."""
     options = _options()
     logs = Path(tempfile.mkdtemp(prefix="rota-fuzz-"))
     os.chdir(logs)  # commands may write files

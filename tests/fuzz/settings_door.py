@@ -9,7 +9,7 @@ from door import Fault, check_refusal
 from hostile import TEXTS
 from rota import RotaError
 from rota.sched.base.urls import parse_broker
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 from rota.sched.store import open_store
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ PASSWORDS = {f"password with {character!r}": f"{PASSWORD}{character}{PASSWORD}" 
 
 
 class SettingsDoor:
-    """Reads settings as members do when they start."""
+    """Reads settings as nodes do when they start."""
 
     name = "settings"
 

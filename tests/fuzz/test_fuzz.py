@@ -52,7 +52,7 @@ def test_a_malformed_command_line_never_causes_an_unexpected_error(
 
 
 @pytest.mark.tier("long")
-def test_valid_jobs_run_and_members_stay_healthy_during_hostile_input():
+def test_valid_jobs_run_and_nodes_stay_healthy_during_hostile_input():
     options = ("-n", "600", "--seed", "1", "--quiet", "2", "--no-lateness")
     done = subprocess.run([sys.executable, RUN, *options], capture_output=True, text=True, timeout=BOUND, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -10,7 +10,7 @@ import app as demo
 from rota import Client, after
 
 if TYPE_CHECKING:
-    from place import Place
+    from place import Target
     from wire import Wire
 
 PER_SECOND = 20
@@ -25,7 +25,7 @@ from demo_effect where key like %s
 class Load:
     """Submits jobs in a thread until `stop`. Their keys start with the current `phase`."""
 
-    def __init__(self, place: Place, wire: Wire, marker: str) -> None:
+    def __init__(self, place: Target, wire: Wire, marker: str) -> None:
         self.submitted = {"start": 0, "quiet": 0, "hostile": 0}
         self.phase = "start"
         self.faults: list[str] = []

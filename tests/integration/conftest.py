@@ -16,7 +16,7 @@ from rota import Client
 from tests import forks, trust
 from tests.conftest import BOUND
 from tests.forks import ROTA
-from tests.store.conftest import house  # noqa: F401 - a fixture
+from tests.store.conftest import cluster  # noqa: F401 - a fixture
 from tests.waiting import read_log, until
 
 if TYPE_CHECKING:
@@ -41,8 +41,8 @@ def alive(pid: int) -> bool:
 class Fleet:
     """The schedulers and workers of one test.
 
-    Leases are long, so that members survive a machine that pauses for some seconds. Tests still do not wait for a lease to end:
-    `until` backdates the last heartbeat of members without a process, and the next sweep finds them dead.
+    Leases are long, so that nodes survive a machine that pauses for some seconds. Tests still do not wait for a lease to end:
+    `until` backdates the last heartbeat of nodes without a process, and the next sweep finds them dead.
     """
 
     program: tuple[str, ...] = (ROTA,)
@@ -61,51 +61,51 @@ class Fleet:
             "ROTA_BEAT": "1",
             "PYTHONPATH": str(DEMO),
         }
-        self.members: list[forks.Process] = []
+        self.nodes: list[forks.Process] = []
         self._log_paths: dict[int, Path] = {}
         # The administrator is named like Rota's schema, and would create the tables of handlers there.
         self.db = psycopg.connect(store, autocommit=True, options="-c search_path=public")
         self._documented = self.value(OWNER) == trust.role("owner")
-        """Whether the store belongs to the documented owner, so that members can have their documented roles."""
+        """Whether the store belongs to the documented owner, so that nodes can have their documented roles."""
 
     def env_of(self, kind: str) -> dict[str, str]:
-        """The settings of a member, with the documented role of its kind if the store belongs to the documented owner."""
+        """The settings of a node, with the documented role of its kind if the store belongs to the documented owner."""
         if self.env["ROTA_STORE"] != self.store or not self._documented:
             return self.env
         return {**self.env, "ROTA_STORE": trust.as_role("owner" if kind == "scheduler" else "worker", self.store)}
 
     def start(self, kind: str, *options: str) -> forks.Process:
-        path, env = self.logs / f"{kind}-{len(self.members)}.log", self.env_of(kind)
+        path, env = self.logs / f"{kind}-{len(self.nodes)}.log", self.env_of(kind)
         with path.open("wb") as log:
-            member = self.launcher.start([*self.program, kind, *options], env, log, log)
-        self.members.append(member)
-        self._log_paths[member.pid] = path
-        return member
+            node = self.launcher.start([*self.program, kind, *options], env, log, log)
+        self.nodes.append(node)
+        self._log_paths[node.pid] = path
+        return node
 
-    def log_of(self, member: forks.Process) -> str:
-        """The log of a member."""
-        return read_log(self._log_paths[member.pid])
+    def log_of(self, node: forks.Process) -> str:
+        """The log of a node."""
+        return read_log(self._log_paths[node.pid])
 
-    def freeze(self, member: forks.Process) -> None:
-        """Freezes a member until it has been declared dead."""
-        member.send_signal(signal.SIGSTOP)
-        self.until_dead(member)
+    def freeze(self, node: forks.Process) -> None:
+        """Freezes a node until it has been declared dead."""
+        node.send_signal(signal.SIGSTOP)
+        self.until_dead(node)
 
-    def until_dead(self, member: forks.Process) -> None:
-        """Waits until a member that sends no heartbeats has been declared dead."""
+    def until_dead(self, node: forks.Process) -> None:
+        """Waits until a node that sends no heartbeats has been declared dead."""
         mine = "select count(*) from rota.member where pid = %s and state = 'live'"
         self.until(
-            "the member to be declared dead", lambda: not (self._backdate([member.pid]) or self.value(mine, member.pid))
+            "the member to be declared dead", lambda: not (self._backdate([node.pid]) or self.value(mine, node.pid))
         )
 
     def _backdate(self, pids: list[int]) -> None:
-        """Backdates the last heartbeat of members."""
+        """Backdates the last heartbeat of nodes."""
         self.db.execute(BACKDATE, [pids])
 
-    def _backdate_lost_members(self) -> None:
+    def _backdate_lost_nodes(self) -> None:
         with suppress(psycopg.Error):  # the store may be unreachable
-            members = self.db.execute("select pid from rota.member where state = 'live'").fetchall()
-            if gone := [pid for (pid,) in members if not alive(pid)]:
+            nodes = self.db.execute("select pid from rota.member where state = 'live'").fetchall()
+            if gone := [pid for (pid,) in nodes if not alive(pid)]:
                 self._backdate(gone)
 
     def rota(self, *args: str, code: int = 0) -> str:
@@ -129,8 +129,8 @@ class Fleet:
         return row[0] if row else None
 
     def until(self, event: str, done: Callable[[], Any], bound: float = BOUND) -> Any:
-        """Calls `until`, and meanwhile lets members without a process be found dead."""
-        return until(lambda: done() or self._backdate_lost_members(), event, report=self.tail, bound=bound)
+        """Calls `until`, and meanwhile lets nodes without a process be found dead."""
+        return until(lambda: done() or self._backdate_lost_nodes(), event, report=self.tail, bound=bound)
 
     def until_working(self) -> None:
         self.until("a handler to be announced", lambda: self.value("select count(*) from rota.handler"))
@@ -140,13 +140,14 @@ class Fleet:
         )
 
     def until_connected(self) -> None:
-        """Waits until both broker connections of each running member are up and have declared their queues."""
-        for member in [member for member in self.members if member.poll() is None]:
+        """Waits until both broker connections of each running node are up and have declared their queues."""
+        for node in [node for node in self.nodes if node.poll() is None]:
             self.until(
-                "the broker connections", lambda member=member: self.log_of(member).count('message="broker link') >= 2
+                "the broker connections",
+                lambda node=node: self.log_of(node).count('message="broker connection') >= 2,
             )
 
-    def keep_house(self) -> forks.Process:
+    def run_housekeeping(self) -> forks.Process:
         """Starts a scheduler that runs housekeeping at once, because the last round seems to be long ago."""
         self.until(
             "the first round of housekeeping", lambda: self.value("select told from rota.duty where name = 'retention'")
@@ -157,10 +158,10 @@ class Fleet:
     def effects(self, key: str) -> int:
         return int(self.value("select count(*) from demo_effect where key = %s", key))
 
-    def running_on(self, member: forks.Process) -> int:
+    def running_on(self, node: forks.Process) -> int:
         return int(
             self.value(
-                "select count(*) from rota.run r join rota.member m on m.id = r.owner where m.pid = %s", member.pid
+                "select count(*) from rota.run r join rota.member m on m.id = r.owner where m.pid = %s", node.pid
             )
         )
 
@@ -168,11 +169,11 @@ class Fleet:
         return "\n".join(p.name + ": " + p.read_text(errors="replace")[-1500:] for p in sorted(self.logs.glob("*.log")))
 
     def close(self) -> None:
-        for member in self.members:
-            if member.poll() is None:
-                member.send_signal(signal.SIGCONT)
-                member.kill()
-            member.wait()
+        for node in self.nodes:
+            if node.poll() is None:
+                node.send_signal(signal.SIGCONT)
+                node.kill()
+            node.wait()
         self.db.close()
 
 

@@ -185,17 +185,17 @@ def _fair_cycle(graph: _Graph) -> tuple[int, list[str]] | None:
     first = _offsets(len(graph.states), graph.source)
     names = list(graph.kinds)
     best: tuple[int, list[str]] | None = None
-    for members in _components(graph, first):
-        inside = set(members)
+    for nodes in _components(graph, first):
+        inside = set(nodes)
         taken: set[int] = set()
         throughout: set[int] | None = None
-        for u in members:
+        for u in nodes:
             edges = range(first[u], first[u + 1])
             possible = {graph.kind[e] for e in edges}
             taken |= {graph.kind[e] for e in edges if graph.target[e] in inside}
             throughout = possible if throughout is None else throughout & possible
-        if not (throughout or set()) - taken and (best is None or min(members) < best[0]):
-            best = min(members), sorted(names[k] for k in taken)
+        if not (throughout or set()) - taken and (best is None or min(nodes) < best[0]):
+            best = min(nodes), sorted(names[k] for k in taken)
     return best
 
 
@@ -228,12 +228,12 @@ def _components(graph: _Graph, first: array[int]) -> list[list[int]]:
                 above = work[-1][0]
                 low[above] = min(low[above], low[v])
             if low[v] == index[v]:
-                members = []
-                while not members or members[-1] != v:
-                    members.append(stack.pop())
-                    on[members[-1]] = 0
-                if len(members) > 1:
-                    found.append(members)
+                nodes = []
+                while not nodes or nodes[-1] != v:
+                    nodes.append(stack.pop())
+                    on[nodes[-1]] = 0
+                if len(nodes) > 1:
+                    found.append(nodes)
     return found
 
 
@@ -244,7 +244,7 @@ def _kind(label: str) -> str:
 
 
 def _readable(root: State, rules: Rules, path: list[tuple[str, State]]) -> list[str]:
-    """Return the labels of a path. Each member keeps one name and each dispatch one number throughout."""
+    """Return the labels of a path. Each node keeps one name and each dispatch one number throughout."""
     schedulers = {p.id: p.id for p in root.schedulers}
     workers = {p.id: p.id for p in root.workers}
     numbers = {0: 0}

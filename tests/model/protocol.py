@@ -5,7 +5,7 @@ is lost, the store may still execute it later. `Rules` has a field for each rule
 that implements it. `explore.py` walks through the steps in every order.
 
 Dispatch numbers, fences and watermarks come from one sequence and are only compared with each other. Each state therefore
-replaces them by their ranks, and renumbers members in the same way. This keeps the graph finite without a limit on retries.
+replaces them by their ranks, and renumbers nodes in the same way. This keeps the graph finite without a limit on retries.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class Rules:
     begin_checks_dispatch: bool = True
     fence_column: bool = True
     late_beat: Literal["refused", "revives"] = "refused"
-    # Rule 11: dead members.
+    # Rule 11: dead nodes.
     recovery: Literal["sweep", "once", "none"] = "sweep"
     live_claim: bool = True
     live_begin: bool = True
@@ -172,7 +172,7 @@ class Worker(NamedTuple):
     held: tuple[Held, ...] = ()
 
 
-class Member(NamedTuple):
+class Node(NamedTuple):
     """A scheduler's row in the table `member`."""
 
     id: int
@@ -184,7 +184,7 @@ class Late(NamedTuple):
     """A statement whose answer was lost. The store may still execute it."""
 
     what: str
-    member: int
+    node: int
     tick: int
     number: int
     portion: int = 0
@@ -214,10 +214,10 @@ class State(NamedTuple):
     checkpoints: tuple[int, ...]
     messages: tuple[Message, ...]
     schedulers: tuple[Scheduler, ...]
-    members: tuple[Member, ...]
+    nodes: tuple[Node, ...]
     late: tuple[Late, ...]
     workers: tuple[Worker, ...]
-    live: tuple[int, ...]  # workers whose member row is live
+    live: tuple[int, ...]  # workers whose node row is live
     budget: Budget
     top: int  # the highest number of the sequence
 
@@ -273,7 +273,7 @@ def initial(rules: Rules) -> State:
             checkpoints=(0,) * rules.ticks,
             messages=(),
             schedulers=tuple(Scheduler("u", i) for i in ids),
-            members=tuple(Member(i, 1, 0) for i in ids),
+            nodes=tuple(Node(i, 1, 0) for i in ids),
             late=(),
             workers=tuple(Worker("u", i + 1) for i in range(rules.workers)),
             live=tuple(range(1, rules.workers + 1)),
@@ -286,12 +286,12 @@ def initial(rules: Rules) -> State:
 def canonical(s: State) -> tuple[State, Names]:
     """Return the representative of all states that behave like `s`, and the new names in it.
 
-    Numbers that no later step can compare are dropped, and the others are replaced by their ranks. Members are renumbered by
+    Numbers that no later step can compare are dropped, and the others are replaced by their ranks. Nodes are renumbered by
     their activity.
     """
     s = _forget(s)
     schedulers, workers = _order(s)
-    members = _ranks([p.id for p in schedulers], {m.id for m in s.members} | _schedulers_named(s))
+    nodes = _ranks([p.id for p in schedulers], {m.id for m in s.nodes} | _schedulers_named(s))
     names = _ranks([p.id for p in workers], set(s.live) | _workers_named(s))
     numbers = {0}
     for r in s.runs:
@@ -300,16 +300,14 @@ def canonical(s: State) -> tuple[State, Names]:
     for p in schedulers:
         numbers.add(p.highest)
         numbers.update(x.dispatch for x in p.sent)
-    numbers.update(m.watermark for m in s.members)
+    numbers.update(m.watermark for m in s.nodes)
     numbers.update(x.number for x in s.late)
     z = {v: i for i, v in enumerate(sorted(numbers))}
     named = State(
         s.job,
         tuple(
             r
-            and r._replace(
-                dispatch=z[r.dispatch], fence=z[r.fence], owner=names[r.owner], scheduler=members[r.scheduler]
-            )
+            and r._replace(dispatch=z[r.dispatch], fence=z[r.fence], owner=names[r.owner], scheduler=nodes[r.scheduler])
             for r in s.runs
         ),
         s.past,
@@ -319,16 +317,14 @@ def canonical(s: State) -> tuple[State, Names]:
         tuple(sorted(Message(m.tick, z[m.dispatch], m.place) for m in s.messages)),
         tuple(
             Scheduler(
-                p.mode, members[p.id], z[p.highest], tuple(sorted(Sent(x.tick, z[x.dispatch], x.phase) for x in p.sent))
+                p.mode, nodes[p.id], z[p.highest], tuple(sorted(Sent(x.tick, z[x.dispatch], x.phase) for x in p.sent))
             )
             for p in schedulers
         ),
-        tuple(sorted(Member(members[m.id], m.live, z[m.watermark]) for m in s.members)),
+        tuple(sorted(Node(nodes[m.id], m.live, z[m.watermark]) for m in s.nodes)),
         tuple(
             sorted(
-                x._replace(
-                    member={"claim": members, "begin": names}.get(x.what, _NO_MEMBER)[x.member], number=z[x.number]
-                )
+                x._replace(node={"claim": nodes, "begin": names}.get(x.what, _NO_NODE)[x.node], number=z[x.number])
                 for x in s.late
             )
         ),
@@ -345,14 +341,14 @@ def canonical(s: State) -> tuple[State, Names]:
         s.budget,
         len(z) - 1,
     )
-    return named, Names(members, names, z)
+    return named, Names(nodes, names, z)
 
 
-_NO_MEMBER = {0: 0}
+_NO_NODE = {0: 0}
 
 
 def _forget(s: State) -> State:
-    """Drop numbers that can never match a row again, and members without any reference."""
+    """Drop numbers that can never match a row again, and nodes without any reference."""
     dispatches = [r.dispatch if r else -1 for r in s.runs]
     fences = [r.fence if r else 0 for r in s.runs]
     used = set()
@@ -386,11 +382,11 @@ def _forget(s: State) -> State:
         compared.setdefault(p.id, set()).update(x.dispatch for x in p.sent)
     for x in late:
         if x.what == "claim":
-            compared.setdefault(x.member, set()).add(x.number)
+            compared.setdefault(x.node, set()).add(x.number)
 
-    def seen(member: int, mark: int) -> int:
-        """Reduce a watermark to the highest dispatch of its member that it covers. No comparison sees more of it."""
-        return max((d for d in compared.get(member, ()) if d <= mark), default=0)
+    def seen(node: int, mark: int) -> int:
+        """Reduce a watermark to the highest dispatch of its node that it covers. No comparison sees more of it."""
+        return max((d for d in compared.get(node, ()) if d <= mark), default=0)
 
     s = s._replace(
         runs=runs,
@@ -404,25 +400,25 @@ def _forget(s: State) -> State:
     there = {p.id for p in s.schedulers} | _schedulers_named(s)
     working = {p.id for p in s.workers} | _workers_named(s)
     return s._replace(
-        members=tuple(Member(m.id, m.live, seen(m.id, m.watermark)) for m in s.members if m.id in there),
+        nodes=tuple(Node(m.id, m.live, seen(m.id, m.watermark)) for m in s.nodes if m.id in there),
         live=tuple(w for w in s.live if w in working),
     )
 
 
 def _schedulers_named(s: State) -> set[int]:
-    return {r.scheduler for r in s.runs if r} | {x.member for x in s.late if x.what == "claim"}
+    return {r.scheduler for r in s.runs if r} | {x.node for x in s.late if x.what == "claim"}
 
 
 def _workers_named(s: State) -> set[int]:
-    return {r.owner for r in s.runs if r} | {x.member for x in s.late if x.what == "begin"}
+    return {r.owner for r in s.runs if r} | {x.node for x in s.late if x.what == "begin"}
 
 
 def _order(s: State) -> tuple[list[Scheduler], list[Worker]]:
     """Return the processes, sorted by their activity."""
-    rows = {m.id: (m.live, m.watermark) for m in s.members}
+    rows = {m.id: (m.live, m.watermark) for m in s.nodes}
 
-    def ticks(member: int, field: Literal["scheduler", "owner"]) -> tuple[int, ...]:
-        return tuple(t for t, r in enumerate(s.runs) if r and getattr(r, field) == member)
+    def ticks(node: int, field: Literal["scheduler", "owner"]) -> tuple[int, ...]:
+        return tuple(t for t, r in enumerate(s.runs) if r and getattr(r, field) == node)
 
     schedulers = sorted(
         s.schedulers, key=lambda p: (p.mode, p.highest, p.sent, rows.get(p.id, (9, 0)), ticks(p.id, "scheduler"), p.id)
@@ -432,7 +428,7 @@ def _order(s: State) -> tuple[list[Scheduler], list[Worker]]:
 
 
 def _ranks(first: list[int], then: set[int]) -> dict[int, int]:
-    """Assign new ids: first to the processes in their order, then to the other members. 0 (no member) stays 0."""
+    """Assign new ids: first to the processes in their order, then to the other nodes. 0 (no node) stays 0."""
     order = dict.fromkeys([0, *first, *sorted(then)])
     return {old: new for new, old in enumerate(order)}
 
@@ -453,7 +449,7 @@ class _Successors:
         self.number = s.top + 1
         """The next number of the sequence."""
         self.faults = frozenset(rules.faults if s.budget.faults else ())
-        self.rows = {m.id: m for m in s.members}
+        self.rows = {m.id: m for m in s.nodes}
 
     def steps(self) -> list[Step]:
         for i, p in enumerate(self.s.schedulers):
@@ -500,13 +496,13 @@ class _Successors:
         return row.watermark if row else 0
 
     def dead(self, s: State, scheduler: int) -> State:
-        return s._replace(members=tuple(m._replace(live=0) if m.id == scheduler else m for m in s.members))
+        return s._replace(nodes=tuple(m._replace(live=0) if m.id == scheduler else m for m in s.nodes))
 
     def joins(self, s: State, i: int) -> State:
-        """Give the scheduler at `i` a new member id."""
-        named = [m.id for m in s.members] + [p.id for p in s.schedulers]
+        """Give the scheduler at `i` a new node id."""
+        named = [m.id for m in s.nodes] + [p.id for p in s.schedulers]
         new = max(named + list(_schedulers_named(s))) + 1
-        return s._replace(schedulers=put(s.schedulers, i, Scheduler("u", new)), members=(*s.members, Member(new, 1, 0)))
+        return s._replace(schedulers=put(s.schedulers, i, Scheduler("u", new)), nodes=(*s.nodes, Node(new, 1, 0)))
 
     def claimed(self, s: State, t: int, dispatch: int, scheduler: int) -> State:
         job = put(s.job, t, 0)
@@ -549,8 +545,8 @@ class _Successors:
             else:
                 self.emit(f"{name} notices that it was declared dead and joins again", self.joins(s, i))
                 if self.rules.late_beat == "revives" and p.id in self.rows:
-                    members = tuple(m._replace(live=1) if m.id == p.id else m for m in s.members)
-                    self.emit(f"{name}'s late heartbeat is accepted", s._replace(members=members))
+                    nodes = tuple(m._replace(live=1) if m.id == p.id else m for m in s.nodes)
+                    self.emit(f"{name}'s late heartbeat is accepted", s._replace(nodes=nodes))
             self.publishing(i, p, name)
         crash = s._replace(
             late=add(s.late, *(Late("claim", p.id, x.tick, x.dispatch) for x in p.sent if x.phase == "c"))
@@ -590,8 +586,8 @@ class _Successors:
         if not outstanding and self.rules.watermark == "sequence":
             mark = self.s.top
         if mark > self.watermark(p.id):
-            members = tuple(m._replace(watermark=mark) if m.id == p.id else m for m in self.s.members)
-            self.emit(f"{name} sends a heartbeat, watermark {mark}", self.s._replace(members=members))
+            nodes = tuple(m._replace(watermark=mark) if m.id == p.id else m for m in self.s.nodes)
+            self.emit(f"{name} sends a heartbeat, watermark {mark}", self.s._replace(nodes=nodes))
 
     def publishing(self, i: int, p: Scheduler, name: str) -> None:
         s = self.s
@@ -626,26 +622,26 @@ class _Successors:
 
     # Recovery. Each step is the duty of one scheduler, and there is always a live one.
 
-    def scheduler_dies(self, label: str, s: State, member: int) -> None:
-        s = self.dead(s, member)
+    def scheduler_dies(self, label: str, s: State, node: int) -> None:
+        s = self.dead(s, node)
         if self.rules.adoption == "once":
             for t, r in enumerate(s.runs):
-                if r and self.unconfirmed(r, member):
+                if r and self.unconfirmed(r, node):
                     s = self.run(s, t, r._replace(ready=1))
         self.emit(label, s)
 
-    def worker_dies(self, label: str, member: int) -> None:
-        s = self.s._replace(live=tuple(w for w in self.s.live if w != member))
+    def worker_dies(self, label: str, node: int) -> None:
+        s = self.s._replace(live=tuple(w for w in self.s.live if w != node))
         bad = None
         if self.rules.recovery == "once":
             for t, r in enumerate(s.runs):
-                if r and r.state == "r" and r.owner == member:
+                if r and r.state == "r" and r.owner == node:
                     _, s, bad = self.recovered(s, t, r)
         self.emit(label, s, bad)
 
-    def unconfirmed(self, r: Row, member: int) -> bool:
+    def unconfirmed(self, r: Row, node: int) -> bool:
         """Whether a run waits under a scheduler that may never have published it."""
-        return r.state == "w" and not r.ready and r.scheduler == member and r.dispatch > self.watermark(member)
+        return r.state == "w" and not r.ready and r.scheduler == node and r.dispatch > self.watermark(node)
 
     def recovered(self, s: State, t: int, r: Row) -> tuple[str, State, str | None]:
         if r.cancel:
@@ -660,7 +656,7 @@ class _Successors:
     def recovery(self) -> None:
         s = self.s
         processes = {p.id for p in s.schedulers}
-        for m in s.members:
+        for m in s.nodes:
             if m.id not in processes and m.live:
                 self.scheduler_dies(f"the lease of S{m.id}, which is gone, expires", s, m.id)
         at_work = {w.id for w in s.workers}
@@ -788,12 +784,12 @@ class _Successors:
             r = s.runs[t]
             label = f"the {x.what} of tick {t} whose answer was lost"
             self.emit(f"{label} does nothing", s)
-            if x.what == "claim" and (self.live(x.member) or not self.rules.live_claim):
-                self.emit(f"{label} commits (dispatch {x.number})", self.claimed(s, t, x.number, x.member))
+            if x.what == "claim" and (self.live(x.node) or not self.rules.live_claim):
+                self.emit(f"{label} commits (dispatch {x.number})", self.claimed(s, t, x.number, x.node))
             elif x.what == "begin" and r and r.dispatch == x.number:
-                row = self.begun(r, x.member)
+                row = self.begun(r, x.node)
                 if row:
-                    self.emit(f"{label} is executed for W{x.member} (fence {row.fence})", self.run(s, t, row))
+                    self.emit(f"{label} is executed for W{x.node} (fence {row.fence})", self.run(s, t, row))
             elif x.what == "finish":
                 after, written, bad = self.finish(s, t, x.number)
                 if written:

@@ -15,10 +15,10 @@ WATERMARK = "sched/store/watermark.py"
 SCHEDULING = "sched/store/postgres/runs/claim.py"
 SCHEDULER_STATE = "sched/scheduler/pacing.py"
 WORKING = "sched/store/postgres/runs/begin_and_end.py"
-HEARTBEAT = "sched/member/heartbeat.py"
+HEARTBEAT = "sched/node/heartbeat.py"
 DAYS = "sched/store/postgres/create_history_days.py"
 DUTIES = "sched/store/postgres/upkeep/sweep.py"
-MEMBERS = "sched/store/postgres/upkeep/members.py"
+MEMBERS = "sched/store/postgres/upkeep/nodes.py"
 DEAD = "sched/store/postgres/runs/redrive.py"
 FIRING = "sched/store/postgres/schedules/fire_schedules.py"
 CROSSINGS = "tests/crossings/test_crossings.py::test_sqlite_keeps_its_promises"
@@ -74,7 +74,7 @@ UNIT_EVENTS = "tests/unit/amqp/test_events.py::"
 UNIT_LANES = "tests/unit/schedulers/test_claim_lanes.py::"
 BLOCKS = "tests/unit/handlers/test_ended_blocks.py::"
 REPEATED = "tests/unit/submits/test_repeated_submits.py::"
-UNIT_HEARTBEAT = "tests/unit/members/test_heartbeat.py::"
+UNIT_HEARTBEAT = "tests/unit/nodes/test_heartbeat.py::"
 
 
 class Edit(NamedTuple):
@@ -256,7 +256,7 @@ MUTATIONS = (
         (
             Edit(
                 SCHEDULING,
-                "end, scheduler = %(member)s, fence",
+                "end, scheduler = %(node)s, fence",
                 "end, fence",
             ),
         ),
@@ -485,7 +485,7 @@ MUTATIONS = (
     Mutation(
         "dead-members-claim-and-begin",
         11,
-        (Edit(SHARED, "where id = %(member)s and state = 'live' for", "where id = %(member)s for"),),
+        (Edit(SHARED, "where id = %(node)s and state = 'live' for", "where id = %(node)s for"),),
         (CONFORMANCE + "test_a_dead_worker_cannot_begin_runs", CONFORMANCE + "test_a_dead_scheduler_cannot_claim"),
     ),
     Mutation(
@@ -611,7 +611,7 @@ MUTATIONS = (
     Mutation(
         "sweeps-do-not-see-runs-that-were-held",
         0,
-        (Edit(TURNS, "scheduler = %(member)s, claimed_at = clock_timestamp(),", "scheduler = %(member)s,"),),
+        (Edit(TURNS, "scheduler = %(node)s, claimed_at = clock_timestamp(),", "scheduler = %(node)s,"),),
         (CONFORMANCE + "test_a_held_run_is_recovered_after_its_late_start",),
     ),
     Mutation(
@@ -1062,8 +1062,8 @@ MUTATIONS = (
         (
             Edit(
                 GROUP,
-                "            with store.seal(connection):\n",
-                "            store.complete(connection, [end for _, end in group], patience)\n            connection.commit()\n            connection.begin()\n            with store.seal(connection):\n",
+                "            with store.forbid_commit(connection):\n",
+                "            store.complete(connection, [end for _, end in group], patience)\n            connection.commit()\n            connection.begin()\n            with store.forbid_commit(connection):\n",
             ),
         ),
         (FAILING_WRITE,),
@@ -1446,7 +1446,7 @@ MUTATIONS = (
         0,
         (
             Edit(
-                "sched/store/common/limits/find_turns.py",
+                "sched/store/common/limits/next_starts.py",
                 "idle = known.in_the_way(slots, held, limits, now)",
                 "idle = []",
             ),
@@ -1476,7 +1476,7 @@ MUTATIONS = (
         0,
         (
             Edit(
-                "workers/held_ends.py",
+                "workers/deferred_ends.py",
                 "if attempt.stream or self.works(attempt):",
                 "if attempt.stream:",
             ),
@@ -1566,7 +1566,7 @@ MUTATIONS = (
     Mutation(
         "crossing-queue-without-workers-keeps-its-slots",
         0,
-        (Edit("sched/store/common/limits/find_turns.py", "known.in_the_way(slots, held, limits, now)", "[]"),),
+        (Edit("sched/store/common/limits/next_starts.py", "known.in_the_way(slots, held, limits, now)", "[]"),),
         (f"{CROSSINGS}[500017]",),
     ),
     Mutation(

@@ -21,7 +21,7 @@ from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL
 pytest.register_assert_rewrite("rota.sched.store.conformance", "tests.store.needs")
 
 from rota.sched.store import open_store  # noqa: E402 - after the line above
-from rota.sched.store.conformance import House  # noqa: E402
+from rota.sched.store.conformance import Cluster  # noqa: E402
 
 from tests.conftest import BOUND  # noqa: E402
 from tests.store.stores import place, sql_beds  # noqa: E402, F401 - fixtures
@@ -94,35 +94,37 @@ class PostgresTestbed:
         for scheduler in self.scheduling.schedulers.values():
             scheduler.lower(START)
 
-    def silence(self, member: int) -> None:
-        self.sql("update rota.member set beat_at = beat_at - interval '1 hour' where id = %s", member)
+    def silence(self, node: int) -> None:
+        self.sql("update rota.member set beat_at = beat_at - interval '1 hour' where id = %s", node)
 
 
-class PostgresHouse(House):
-    """A house with SQL, for tests of Postgres itself."""
+class PostgresCluster(Cluster):
+    """A cluster with SQL, for tests of Postgres itself."""
 
-    bed: PostgresTestbed
+    testbed: PostgresTestbed
 
     def sql(self, text: str, *params: Any) -> list[tuple[Any, ...]]:
-        return self.bed.sql(text, *params)
+        return self.testbed.sql(text, *params)
 
     def scan_all_runs(self) -> None:
         """Makes the next sweep scan all runs, however old they are."""
         self.sql("update rota.duty set looked_at = null, low = null where name = 'recovery'")
 
 
-def heard(ear: psycopg.Connection[Any], house: PostgresHouse) -> list[str]:
+def heard(ear: psycopg.Connection[Any], cluster: PostgresCluster) -> list[str]:
     """The notifications that `ear` has received so far. They arrive in commit order, so a marker ends the list."""
-    house.sql(f"notify {WAKE_CHANNEL}, 'mark'")
+    cluster.sql(f"notify {WAKE_CHANNEL}, 'mark'")
     return list(
         itertools.takewhile(lambda text: text != "mark", (note.payload for note in ear.notifies(timeout=BOUND)))
     )
 
 
 @pytest.fixture
-def house(store_url: str, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Iterator[PostgresHouse]:
+def cluster(
+    store_url: str, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
+) -> Iterator[PostgresCluster]:
     """Each scheduler claims from all partitions, unless the test is marked `shared`."""
     if request.node.get_closest_marker("shared") is None:
         monkeypatch.setattr(claims, "share", lambda *_: range(PARTITIONS))
-    with closing(PostgresTestbed(store_url)) as bed, closing(PostgresHouse(bed)) as house:
-        yield house
+    with closing(PostgresTestbed(store_url)) as testbed, closing(PostgresCluster(testbed)) as cluster:
+        yield cluster

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from rota.sched.model.attempts import Begun
     from rota.sched.model.job import JobRef, NewJob
-    from rota.sched.store.conformance.testbed import House
+    from rota.sched.store.conformance.testbed import Cluster
 
 _DAY = 86_400.0
 
@@ -44,13 +44,13 @@ class Batches:
     """A store with a client, a scheduler and a worker. `running` has the runs that have begun, by handler."""
 
     __test__ = False
-    house: House
+    cluster: Cluster
     client: Client
 
     def __post_init__(self) -> None:
-        self.scheduler, self.worker = self.house.join(), self.house.join("worker")
+        self.scheduler, self.worker = self.cluster.join(), self.cluster.join("worker")
         self.running: dict[str, Begun] = {}
-        self.store: Any = self.house.store
+        self.store: Any = self.cluster.store
 
     def submit(self, *needs: Any, **options: Any) -> str:
         """Submits the job `last`. A name stands for a call."""
@@ -58,24 +58,24 @@ class Batches:
         return self.client.submit(_call("last"), needs=members, **options).id
 
     def sweep(self) -> None:
-        found = self.house.run(waiters.scan(self.store, waiters.START))
+        found = self.cluster.run(waiters.scan(self.store, waiters.START))
         if ended := [edge for edge in found if edge.ended]:
-            self.house.run(waiters.settle(self.store, ended))
+            self.cluster.run(waiters.settle(self.store, ended))
         if dead := waiters.blocking(found):
-            self.house.run(waiters.unblock(self.store, dead))
+            self.cluster.run(waiters.unblock(self.store, dead))
 
     def start(self) -> list[str]:
         """Sweeps, and begins all that is due. Returns the handlers."""
         self.sweep()
-        due = self.house.claim(self.scheduler)
-        begun = self.house.begin(self.worker, *due) if due else []
+        due = self.cluster.claim(self.scheduler)
+        begun = self.cluster.begin(self.worker, *due) if due else []
         self.running |= {run.handler: run for run in begun}
         return sorted(run.handler for run in begun)
 
     def end(self, names: str, kind: Any = "succeeded", **more: Any) -> None:
         for name in names.split():
             run = self.running[name]
-            self.house.run(self.store.settle([End(run.key, run.fence, kind, **more)]))
+            self.cluster.run(self.store.settle([End(run.key, run.fence, kind, **more)]))
 
     def id_of(self, name: str) -> str:
         return self.running[name].key.job_id
@@ -84,21 +84,21 @@ class Batches:
         self.keep(new_job(_call(name), Once(), **options)._replace(joins=self.id_of(by)))
 
     def keep(self, job: NewJob, *, repeated: bool = False) -> JobRef:
-        return self.house.run(all_or_none(submit_jobs(self.store, [job], repeated=repeated)))[0]
+        return self.cluster.run(all_or_none(submit_jobs(self.store, [job], repeated=repeated)))[0]
 
     def states(self, job: str) -> list[str]:
         return [member.state for member in self.client.members(job)]
 
     def reason(self, job: str) -> str:
-        (row,) = self.house.shown(job).history
+        (row,) = self.cluster.shown(job).history
         assert (row["outcome"], row["due_at"]) == ("cancelled", row["scheduled_for"])
         return str(row["reason"])
 
 
 @pytest.fixture
-def batches(house: House) -> Iterator[Batches]:
-    with closing(Client(house.store, "ann")) as client:
-        yield Batches(house, client)
+def batches(cluster: Cluster) -> Iterator[Batches]:
+    with closing(Client(cluster.store, "ann")) as client:
+        yield Batches(cluster, client)
 
 
 def test_the_last_step_starts_once_and_only_after_all_members(batches: Batches) -> None:
@@ -109,11 +109,11 @@ def test_the_last_step_starts_once_and_only_after_all_members(batches: Batches) 
     assert batches.start() == []
     assert batches.states(last) == ["succeeded", "running", "succeeded"]
     batches.end("b")
-    seen = batches.house.run(waiters.scan(batches.store, waiters.START))
+    seen = batches.cluster.run(waiters.scan(batches.store, waiters.START))
     assert batches.start() == ["last"]
-    assert not batches.house.run(waiters.settle(batches.store, seen)).released  # a second scheduler is late
+    assert not batches.cluster.run(waiters.settle(batches.store, seen)).released  # a second scheduler is late
     assert batches.start() == []
-    assert batches.house.shown(last).runs[0]["policy"] == {"retry": {"attempts": 2}}
+    assert batches.cluster.shown(last).runs[0]["policy"] == {"retry": {"attempts": 2}}
     result = {"city": "Łódź", "n": 12345678901234567890}
     assert [member.result for member in batches.client.members(last)] == [result, None, result]
 
@@ -162,9 +162,9 @@ def test_a_member_without_success_cancels_the_chain_even_behind_a_stuck_one(batc
     if how == "cancelled":
         batches.client.cancel(member, reason="over")
     elif how == "expired":
-        due = batches.house.claim(batches.scheduler)
-        batches.house.bed.pass_time(100)
-        assert batches.house.begins(batches.worker, *due).expired == 1
+        due = batches.cluster.claim(batches.scheduler)
+        batches.cluster.testbed.pass_time(100)
+        assert batches.cluster.begins(batches.worker, *due).expired == 1
     else:
         batches.start()
         batches.end("b", "dead")
@@ -174,7 +174,7 @@ def test_a_member_without_success_cancels_the_chain_even_behind_a_stuck_one(batc
     why = batches.reason(chain[0])
     assert (
         why
-        == f"it needs job {member}, which {'has' if how == 'expired' else 'was'} {batches.house.shown(member).history[0]['reason']}"
+        == f"it needs job {member}, which {'has' if how == 'expired' else 'was'} {batches.cluster.shown(member).history[0]['reason']}"
     )
     assert batches.reason(chain[2]) == f"it needs job {chain[1]}, which cannot run, because {why}"
 
@@ -236,7 +236,7 @@ def test_the_last_outcome_of_a_redriven_member_is_noted(batches: Batches) -> Non
     batches.end("a", "dead")
     batches.sweep()
     batches.client.redrive(batches.id_of("a"))
-    assert len(batches.house.run(waiters.poll(batches.store, [last], 5))) == 2
+    assert len(batches.cluster.run(waiters.poll(batches.store, [last], 5))) == 2
 
 
 def test_a_cancel_reaches_all_waiting_jobs_without_a_scheduler(batches: Batches) -> None:
@@ -257,7 +257,7 @@ def test_a_cancel_by_filter_takes_a_job_before_its_members(batches: Batches, mon
 def test_a_cycle_that_an_earlier_release_has_stored_can_be_cancelled(batches: Batches) -> None:
     first = batches.submit(Submission(_call("a"), after("1h")))
     second = batches.submit(first)
-    batches.house.run(transaction()(batches.store.add_edges)([Edge(first, 1, second, regardless=False)]))
+    batches.cluster.run(transaction()(batches.store.add_edges)([Edge(first, 1, second, regardless=False)]))
     batches.client.cancel(first, members=True)
     assert list(batches.client.jobs()) == []
 
@@ -352,25 +352,25 @@ def test_outcomes_and_results_outlast_the_history_and_go_with_that_of_the_job(ba
     batches.end("a", "dead")
     batches.end("b", result="7")
     for _ in range(2):
-        batches.house.bed.pass_time(3 * _DAY)
-        batches.house.keep_house(_DAY)
-    assert batches.house.shown(batches.id_of("b")).history == []
+        batches.cluster.testbed.pass_time(3 * _DAY)
+        batches.cluster.run_housekeeping(_DAY)
+    assert batches.cluster.shown(batches.id_of("b")).history == []
     batches.client.redrive(batches.id_of("a"))
     assert batches.start() == ["a"]
     batches.end("a")
     assert batches.start() == ["last"]
     assert [member.result for member in batches.client.members(last)] == [None, 7]
     batches.end("last")
-    batches.house.bed.pass_time(3 * _DAY)
-    batches.house.keep_house(_DAY)
-    batches.house.bed.pass_time(2 * _DAY)
-    batches.house.keep_house(_DAY)
-    assert batches.house.run(transaction()(batches.store.with_edges)([last])) == set()
+    batches.cluster.testbed.pass_time(3 * _DAY)
+    batches.cluster.run_housekeeping(_DAY)
+    batches.cluster.testbed.pass_time(2 * _DAY)
+    batches.cluster.run_housekeeping(_DAY)
+    assert batches.cluster.run(transaction()(batches.store.with_edges)([last])) == set()
 
 
 def test_a_member_of_which_nothing_is_known_is_no_success(batches: Batches) -> None:
     last = batches.submit("a")
-    batches.house.run(transaction()(batches.store.add_edges)([Edge(last, 1, new_job_id(), regardless=False)]))
+    batches.cluster.run(transaction()(batches.store.add_edges)([Edge(last, 1, new_job_id(), regardless=False)]))
     batches.sweep()
     assert "whose outcome is unknown" in batches.reason(last)
 
@@ -424,7 +424,7 @@ def test_an_unknown_job_a_schedule_and_a_cycle_are_refused_and_nothing_is_stored
     last = batches.submit("a")
     later = batches.submit(last)
     batches.start()
-    before = batches.house.stored()
+    before = batches.cluster.stored()
     for member in (new_job_id(), "no such key"):
         with pytest.raises(NotFound, match=member):
             batches.submit("b", member)
@@ -437,7 +437,7 @@ def test_an_unknown_job_a_schedule_and_a_cycle_are_refused_and_nothing_is_stored
         batches.add("a", "b", needs=[later])
     with pytest.raises(Conflict, match="a call of c"):
         batches.submit(Submission(_call("b"), key="same"), Submission(_call("c"), key="same"))
-    assert batches.house.stored() == before
+    assert batches.cluster.stored() == before
 
 
 def test_no_change_makes_a_waiting_job_due_and_its_own_time_counts(batches: Batches) -> None:
@@ -452,8 +452,8 @@ def test_no_change_makes_a_waiting_job_due_and_its_own_time_counts(batches: Batc
     assert batches.start() == ["a"]
     batches.end("a")
     assert batches.start() == []
-    assert batches.house.shown(last).needs is None
-    batches.house.bed.pass_time(610)
+    assert batches.cluster.shown(last).needs is None
+    batches.cluster.testbed.pass_time(610)
     assert batches.start() == ["last"]
 
 
@@ -465,14 +465,14 @@ def test_a_cancel_reaches_members_with_job_keys_only_on_request(batches: Batches
     assert len(batches.client.cancel(last, members=True, dry_run=True).targets) == 4
     assert batches.states(last) == ["running", "scheduled", "scheduled"]
     done = batches.client.cancel(last, members=True, running=True)
-    assert (len(done.targets), done.asked, batches.house.stored()) == (4, 1, 0)
+    assert (len(done.targets), done.asked, batches.cluster.stored()) == (4, 1, 0)
     batches.end("a")
     assert batches.start() == []
 
 
 def test_a_sender_needs_the_rights_for_each_member(batches: Batches) -> None:
     foreign = batches.client.submit(_call("a")).id
-    batches.house.run(batches.store.access(allow=[Right("bob", "submit", tenant="")]))
+    batches.cluster.run(batches.store.access(allow=[Right("bob", "submit", tenant="")]))
 
     def send(*needs: Any) -> str:
         return batches.keep(new_job(_call("last"), Once(), submitter="bob", scope="bob/", needs=needs)).id
@@ -481,7 +481,7 @@ def test_a_sender_needs_the_rights_for_each_member(batches: Batches) -> None:
         send(foreign)
     with pytest.raises(Refused, match="a call of b"):
         send(Submission(_call("b"), tenant="acme"))
-    assert batches.house.stored() == 1
+    assert batches.cluster.stored() == 1
     assert batches.states(send(send(_call("b")))) == ["scheduled"]
 
 
@@ -491,7 +491,7 @@ def test_the_step_for_large_batches_decides_as_a_look_does(batches: Batches, las
     batches.start()
 
     def advance() -> tuple[int, list[str], list[str]]:
-        done = batches.house.run(waiters.advance(batches.store, last))
+        done = batches.cluster.run(waiters.advance(batches.store, last))
         return done.noted, list(done.released), list(done.cancelled)
 
     batches.end("a", "dead")
@@ -538,18 +538,18 @@ def test_the_last_step_reads_the_success_of_a_member_that_was_redriven_after_its
     batches.client.redrive(batches.id_of("a"))
     batches.start()
     batches.end("a", result="7")
-    batches.house.bed.pass_time(610)
+    batches.cluster.testbed.pass_time(610)
     assert batches.start() == ["last"]
     assert [member.result for member in batches.client.members(last)] == [7]
     assert batches.client.get(last).state == "running"
 
 
 def test_the_counts_of_a_large_batch_are_those_of_its_members(batches: Batches) -> None:
-    house, prefix = batches.house, new_job_id()[:24]
+    cluster, prefix = batches.cluster, new_job_id()[:24]
     jobs = [
-        house.job(id=f"{prefix}{n:012x}", handler=f"h{n}", when=after("1h") if n >= 50 else Once()) for n in range(60)
+        cluster.job(id=f"{prefix}{n:012x}", handler=f"h{n}", when=after("1h") if n >= 50 else Once()) for n in range(60)
     ]
-    house.submit(*jobs)
+    cluster.submit(*jobs)
     last = batches.submit(*(job.id for job in jobs[::2]), regardless=True)  # other jobs lie between its members
     batches.start()
     batches.end("h0 h1")
@@ -560,7 +560,7 @@ def test_the_counts_of_a_large_batch_are_those_of_its_members(batches: Batches) 
     batches.client.pause(jobs[50].id)
     batches.client.cancel(jobs[52].id)
     states = {"succeeded": 2, "dead": 1, "waiting": 1, "running": 21, "paused": 1, "cancelled": 1, "scheduled": 3}
-    needs = house.shown(last).needs
+    needs = cluster.shown(last).needs
     assert needs is not None
     assert (needs["states"], needs["dead"]) == (states, [jobs[4].id])
     assert sorted(batches.states(last)) == sorted(state for state, n in states.items() for _ in range(n))
@@ -572,7 +572,7 @@ def test_a_pause_with_members_reaches_all_depths_and_those_that_are_added(batche
     assert batches.client.pause(last, members=True).members == 3
     batches.add("a", "d", needs=[_call("e")])
     batches.end("a")
-    batches.house.bed.pass_time(70)
+    batches.cluster.testbed.pass_time(70)
     assert batches.start() == []
     assert f"rota resume {last} --members" in [reason.remedy for reason in batches.client.explain(last)]
     assert batches.client.resume(last).members == 4
@@ -601,7 +601,7 @@ def test_the_members_of_a_cancelled_job_can_be_paused_and_resumed(batches: Batch
 
 def test_a_sender_resumes_the_added_members_that_its_pause_has_stopped(batches: Batches) -> None:
     batches.client.submit(_call("z"), after(60))  # creates the queue
-    batches.house.run(batches.store.access(allow=[Right("bob", "submit")]))
+    batches.cluster.run(batches.store.access(allow=[Right("bob", "submit")]))
     last = batches.keep(new_job(_call("last"), Once(), submitter="bob", scope="bob/", needs=[_call("a")])).id
     batches.start()
     bob = Sender("bob", ["change"])
@@ -615,7 +615,7 @@ def test_a_sender_resumes_the_added_members_that_its_pause_has_stopped(batches: 
 @pytest.mark.parametrize("cancels", [False, True])
 def test_the_answer_counts_the_members_that_a_sender_may_not_change(batches: Batches, *, cancels: bool) -> None:
     batches.client.submit(_call("z"), after(60))  # creates the queue
-    batches.house.run(batches.store.access(allow=[Right("bob", "submit")]))
+    batches.cluster.run(batches.store.access(allow=[Right("bob", "submit")]))
     last = batches.keep(new_job(_call("last"), Once(), submitter="bob", scope="bob/", needs=[_call("a")])).id
     batches.start()
     batches.add("a", "b")
@@ -633,7 +633,7 @@ def test_the_counts_have_each_member_at_all_depths_once(batches: Batches) -> Non
     batches.end("e")
     batches.start()
     batches.add("a", "d", needs=[_call("f")])
-    needs = batches.house.shown(last).needs
+    needs = batches.cluster.shown(last).needs
     assert needs is not None
     assert (needs["members"], needs["left"], needs["direct"]) == (6, 5, {"members": 2, "states": {"scheduled": 2}})
     listed = Counter(member.state for member in batches.client.members(last, deep=True))
@@ -677,11 +677,11 @@ def _with_parts(batches: Batches) -> tuple[str, dict[str, str]]:
 @pytest.mark.parametrize("by_filter", [False, True])
 def test_a_cancel_reaches_the_members_that_exist_only_for_the_job(batches, by_filter, claimed):
     last, ids = _with_parts(batches)
-    published = batches.house.claim(batches.scheduler) if claimed else []
+    published = batches.cluster.claim(batches.scheduler) if claimed else []
     done = batches.client.cancel(handler="last") if by_filter else batches.client.cancel(last)
     assert sorted(done.members) == sorted([ids["a"], ids["b"]])
     assert {batches.client.get(each).state for each in done.members} == {"cancelled"}
-    begun = [run.handler for run in batches.house.begin(batches.worker, *published)] if claimed else batches.start()
+    begun = [run.handler for run in batches.cluster.begin(batches.worker, *published)] if claimed else batches.start()
     assert sorted(begun) == ["k", "s"]
 
 
@@ -725,7 +725,7 @@ def test_a_resume_frees_the_members_of_a_job_that_has_ended_during_its_pause(bat
 def test_a_new_batch_starts_after_the_clean_ups_of_the_members_that_it_replaces(batches):
     tidy = {"on_dead": {"own_cancel": {"handler": "tidy", "queue": "mail", "parameter": "run"}}}
     rows = [HandlerRow("a", "shop", "mail", {}, tidy), HandlerRow("tidy", "shop", "mail", {}, {})]
-    batches.house.run(batches.store.declare(batches.worker, rows, ["mail"]))
+    batches.cluster.run(batches.store.declare(batches.worker, rows, ["mail"]))
     batches.submit("a", key="batch")
     batches.submit("b", key="batch", on_conflict="replace")
     assert batches.start() + batches.start() == ["tidy"]

@@ -19,29 +19,29 @@ def execute(statement, params=None):
 
 @pytest.mark.parametrize("batch", [1, 20])
 @pytest.mark.parametrize("stored", ["later jobs", "ended jobs", "ended ticks"])
-def test_a_job_costs_the_same_in_a_large_store(house, effort, stored, batch):
-    scheduler, worker, schedule = house.join(), house.join("worker"), house.job(when=every("1000d"))
-    house.submit(schedule)
+def test_a_job_costs_the_same_in_a_large_store(cluster, effort, stored, batch):
+    scheduler, worker, schedule = cluster.join(), cluster.join("worker"), cluster.job(when=every("1000d"))
+    cluster.submit(schedule)
 
     def grow(numbers):
-        now = rfc3339(house.now())
+        now = rfc3339(cluster.now())
         if stored == "later jobs":
-            house.submit(*(house.job(when=Once(after=3600)) for _ in numbers))
+            cluster.submit(*(cluster.job(when=Once(after=3600)) for _ in numbers))
             return
         keys = [(schedule.id if stored == "ended ticks" else new_job_id(), shifted(now, -60 - n)) for n in numbers]
         runs = [
             Run(*key, "succeeded", "mail", "send", None, None, "{}", None, due_at=now, claimed_at=now, ended_at=now)
             for key in keys
         ]
-        house.run(execute(sa.insert(t.run), [run._asdict() for run in runs]))
+        cluster.run(execute(sa.insert(t.run), [run._asdict() for run in runs]))
 
     def cost():
-        house.change(schedule.id, Trigger("me@here"))
+        cluster.change(schedule.id, Trigger("me@here"))
         before = effort()
-        house.submit(*(house.job() for _ in range(batch)))
-        begun = house.begin(worker, *house.claim(scheduler))
+        cluster.submit(*(cluster.job() for _ in range(batch)))
+        begun = cluster.begin(worker, *cluster.claim(scheduler))
         assert len(begun) == batch + 1
-        assert not house.run(house.store.settle([End(run.key, run.fence, "succeeded") for run in begun]))
+        assert not cluster.run(cluster.store.settle([End(run.key, run.fence, "succeeded") for run in begun]))
         return effort() - before
 
     grow(range(300))
@@ -53,11 +53,11 @@ def test_a_job_costs_the_same_in_a_large_store(house, effort, stored, batch):
     assert large - small <= 20 + 5 * batch, (small, large)
 
 
-def test_the_printed_schema_is_a_working_store(house):
+def test_the_printed_schema_is_a_working_store(cluster):
     """`rota migrate --sql` prints it."""
     for table in t.metadata.sorted_tables:
-        house.run(execute(sa.schema.DropTable(table)))
-    for statement in house.store.migration_sql().split(";")[:-1]:
-        house.run(execute(sa.text(statement)))
-    assert house.run(house.store.checkup())[0].state == "ok"
-    assert house.started()
+        cluster.run(execute(sa.schema.DropTable(table)))
+    for statement in cluster.store.migration_sql().split(";")[:-1]:
+        cluster.run(execute(sa.text(statement)))
+    assert cluster.run(cluster.store.checkup())[0].state == "ok"
+    assert cluster.started()

@@ -14,11 +14,11 @@ from rota.sched.base.errors import Refused
 from rota.sched.model.access import Right
 from rota.sched.model.job import JobRef
 from rota.sched.store.conformance.sql import SqlTestbed
-from rota.sched.store.conformance.testbed import House
+from rota.sched.store.conformance.testbed import Cluster
 from rota.sched.store.sql import migrate
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.store import SqlStore
-from rota.sched.store.values import NewMember
+from rota.sched.store.values import NewNode
 
 from tests.store.old_jobs import NOW, OLD_JOBS
 from tests.store.schema import test_former_keys as former_keys
@@ -26,14 +26,14 @@ from tests.store.schema import test_former_pauses as former
 from tests.store.schema.test_former_waits_of_runs import check_sql_store
 
 __all__ = [
-    "test_a_migration_waits_until_no_member_is_live",
+    "test_a_migration_waits_until_no_node_is_live",
     "test_a_new_store_equals_one_that_has_had_all_migrations",
     "test_a_store_of_the_first_version_gets_its_missing_table",
-    "test_doctor_and_members_ask_for_a_missing_migration",
+    "test_doctor_and_nodes_ask_for_a_missing_migration",
     "test_every_sender_may_submit_to_a_new_store_until_the_right_is_revoked",
     "test_keys_and_names_move_to_their_tenant_also_after_failed_migrations",
     "test_many_hosts_can_migrate_at_once",
-    "test_members_refuse_a_store_that_lacks_a_migration_of_the_same_schema_version",
+    "test_nodes_refuse_a_store_that_lacks_a_migration_of_the_same_schema_version",
     "test_old_jobs_say_what_they_wait_for_also_after_failed_migrations",
     "test_old_runs_and_steps_say_what_they_wait_for",
     "test_only_a_store_without_rights_gets_the_default_one",
@@ -54,7 +54,7 @@ class Released(SqlStore):
         return "2"
 
 
-class Unswept(House):
+class Unswept(Cluster):
     def sweep(self):
         """An older schema lacks columns that a sweep reads."""
 
@@ -67,8 +67,11 @@ def execute(store, *statements):
 
 @contextmanager
 def opened(url, kind=SqlStore):
-    with closing(SqlTestbed(url, kind)) as bed, closing((House if kind is SqlStore else Unswept)(bed)) as house:
-        yield house
+    with (
+        closing(SqlTestbed(url, kind)) as testbed,
+        closing((Cluster if kind is SqlStore else Unswept)(testbed)) as cluster,
+    ):
+        yield cluster
 
 
 def rows(store, *without):
@@ -139,72 +142,72 @@ def test_old_jobs_say_what_they_wait_for_also_after_failed_migrations(new_url, m
         assert schema(store) == schema(new)
 
 
-def test_doctor_and_members_ask_for_a_missing_migration(new_url):
-    with opened(new_url(), Released) as house:
-        check = house.run(house.store.checkup())[0]
+def test_doctor_and_nodes_ask_for_a_missing_migration(new_url):
+    with opened(new_url(), Released) as cluster:
+        check = cluster.run(cluster.store.checkup())[0]
         assert (check.state, check.remedy) == ("failed", "run `rota migrate`")
         with pytest.raises(NotMigrated, match="rota migrate"):
-            house.run(house.store.identity())
-        SqlStore.migrate(house.store)
-        assert house.run(house.store.checkup())[0].state == "ok"
-        execute(house.store, "update rota_migration set version_num = '0002'")
-        check = house.run(house.store.checkup())[0]
+            cluster.run(cluster.store.identity())
+        SqlStore.migrate(cluster.store)
+        assert cluster.run(cluster.store.checkup())[0].state == "ok"
+        execute(cluster.store, "update rota_migration set version_num = '0002'")
+        check = cluster.run(cluster.store.checkup())[0]
         assert (check.state, ": 0003" in check.text) == ("failed", True)
-        SqlStore.migrate(house.store)  # as after a failure halfway
-        assert house.run(house.store.checkup())[0].state == "ok"
+        SqlStore.migrate(cluster.store)  # as after a failure halfway
+        assert cluster.run(cluster.store.checkup())[0].state == "ok"
 
 
 def test_every_sender_may_submit_to_a_new_store_until_the_right_is_revoked(new_url):
-    with opened(new_url()) as house:
-        house.submit()  # creates the queue
-        plain, of_tenant = house.submit(house.job(submitter="shop"), house.job(submitter="shop", tenant="acme"))
+    with opened(new_url()) as cluster:
+        cluster.submit()  # creates the queue
+        plain, of_tenant = cluster.submit(cluster.job(submitter="shop"), cluster.job(submitter="shop", tenant="acme"))
         assert isinstance(plain, JobRef)
         assert isinstance(of_tenant, Refused)
-        assert house.run(house.store.access(revoke=[DEFAULT])) == [DEFAULT]
-        house.store.migrate()
-        assert house.run(house.store.access()) == []
+        assert cluster.run(cluster.store.access(revoke=[DEFAULT])) == [DEFAULT]
+        cluster.store.migrate()
+        assert cluster.run(cluster.store.access()) == []
 
 
 @pytest.mark.parametrize("own", [[], [Right("ops", "redrive")]])
 def test_only_a_store_without_rights_gets_the_default_one(new_url, own, caplog):
-    with opened(new_url(), Released) as house:
-        with house.store._engine.begin() as connection:
+    with opened(new_url(), Released) as cluster:
+        with cluster.store._engine.begin() as connection:
             insert = sa.text("insert into rota_access values (:id, :amqp_user, :action, :handler, :queue, :tenant)")
             for right in own:
                 connection.execute(insert, t.right_row(right))
-        SqlStore.migrate(house.store)
-        assert house.run(house.store.access()) == (own or [DEFAULT])
+        SqlStore.migrate(cluster.store)
+        assert cluster.run(cluster.store.access()) == (own or [DEFAULT])
         assert ("every AMQP sender may now submit" in caplog.text) == (not own)
 
 
 def test_a_store_of_the_first_version_gets_its_missing_table(new_url):
-    with opened(new_url(), Released) as house:
-        execute(house.store, "drop table rota_expected", "update rota_store set version = 1")
-        SqlStore.migrate(house.store)
-        assert house.run(house.store.checkup())[0].state == "ok"
-        assert rows(house.store)["rota_expected"] == []
+    with opened(new_url(), Released) as cluster:
+        execute(cluster.store, "drop table rota_expected", "update rota_store set version = 1")
+        SqlStore.migrate(cluster.store)
+        assert cluster.run(cluster.store.checkup())[0].state == "ok"
+        assert rows(cluster.store)["rota_expected"] == []
 
 
-def test_members_refuse_a_store_that_lacks_a_migration_of_the_same_schema_version(new_url):
-    with opened(new_url()) as house:
-        execute(house.store, "update rota_migration set version_num = '0019'", "drop table rota_stream")
+def test_nodes_refuse_a_store_that_lacks_a_migration_of_the_same_schema_version(new_url):
+    with opened(new_url()) as cluster:
+        execute(cluster.store, "update rota_migration set version_num = '0019'", "drop table rota_stream")
         with pytest.raises(NotMigrated, match=f"lacks migration {migrate.LATEST}.*rota migrate"):
-            house.run(house.store.identity())
-        house.store.migrate()
-        assert house.run(house.store.identity())
-        assert rows(house.store)["rota_stream"] == []
+            cluster.run(cluster.store.identity())
+        cluster.store.migrate()
+        assert cluster.run(cluster.store.identity())
+        assert rows(cluster.store)["rota_stream"] == []
 
 
-def test_a_migration_waits_until_no_member_is_live(new_url):
-    with opened(new_url()) as house:
-        old = house.run(house.store.join(NewMember("worker", "host", 1, "0.8.0", 600)))
-        execute(house.store, "update rota_migration set version_num = '0023'")
+def test_a_migration_waits_until_no_node_is_live(new_url):
+    with opened(new_url()) as cluster:
+        old = cluster.run(cluster.store.join(NewNode("worker", "host", 1, "0.8.0", 600)))
+        execute(cluster.store, "update rota_migration set version_num = '0023'")
         with pytest.raises(Refused, match=r"these processes are live: worker host:1 \(0\.8\.0\)\. Nothing"):
-            house.store.migrate()
-        assert rows(house.store)["rota_migration"] == [("0023",)]
-        house.bed.silence(old)
-        house.store.migrate()
-        assert rows(house.store)["rota_migration"] == [(migrate.LATEST,)]
+            cluster.store.migrate()
+        assert rows(cluster.store)["rota_migration"] == [("0023",)]
+        cluster.testbed.silence(old)
+        cluster.store.migrate()
+        assert rows(cluster.store)["rota_migration"] == [(migrate.LATEST,)]
 
 
 def test_the_pauses_of_each_kind_move_into_their_table(new_url, monkeypatch):
@@ -250,16 +253,16 @@ def test_keys_and_names_move_to_their_tenant_also_after_failed_migrations(new_ur
 
 
 def test_old_runs_and_steps_say_what_they_wait_for(new_url):
-    with opened(new_url()) as house:
-        check_sql_store(house.store)
+    with opened(new_url()) as cluster:
+        check_sql_store(cluster.store)
 
 
 def test_the_schema_of_a_later_release_stays_as_it_is(new_url):
-    with opened(new_url()) as house:
-        execute(house.store, "update rota_migration set version_num = '0999'")
-        house.store.migrate()
-        assert rows(house.store)["rota_migration"] == [("0999",)]
-        assert house.run(house.store.identity())
+    with opened(new_url()) as cluster:
+        execute(cluster.store, "update rota_migration set version_num = '0999'")
+        cluster.store.migrate()
+        assert rows(cluster.store)["rota_migration"] == [("0999",)]
+        assert cluster.run(cluster.store.identity())
 
 
 @pytest.mark.parametrize("released", [False, True])

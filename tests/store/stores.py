@@ -7,9 +7,9 @@ from functools import cache
 
 import pytest
 import sqlalchemy as sa
-from rota.sched.store.conformance import House
+from rota.sched.store.conformance import Cluster
 from rota.sched.store.conformance.sql import SqlTestbed
-from rota.sched.store.postgres.connections.link import driving
+from rota.sched.store.postgres.connections.connection import driving
 from rota.sched.store.postgres.connections.plain_rows import PlainRows
 from rota.sched.store.transaction import run_now
 
@@ -34,11 +34,11 @@ def drive(connection, steps):
     return run_now(driving(PlainRows(connection), steps))
 
 
-class Place:
+class UserStore:
     """An empty store with a table `charge` of the user beside it."""
 
-    def __init__(self, house, url):
-        self.house, self.store, self.url = house, house.store, url
+    def __init__(self, cluster, url):
+        self.cluster, self.store, self.url = cluster, cluster.store, url
         self.engine = engine_of(url)
         self.sql("drop table if exists charge")
         self.sql("create table charge (id integer primary key, cents integer)")
@@ -57,22 +57,22 @@ def sql_beds(request, tmp_path_factory):
     """Returns the URL and the testbed of an SQL store. The tests of a module share them, and so their compiled statements."""
 
     @cache
-    def bed(kind):
+    def testbed(kind):
         folder = tmp_path_factory.mktemp(kind)
         url = request.getfixturevalue("mariadb_url") if kind == "mariadb" else f"sqlite:///{folder}/jobs.db"
         found = SqlTestbed(url)
         request.addfinalizer(found.close)
         return url, found
 
-    return bed
+    return testbed
 
 
 @pytest.fixture
 def place(request, sql_beds):
     if request.param == "postgres":
-        yield Place(request.getfixturevalue("house"), request.getfixturevalue("store_url"))
+        yield UserStore(request.getfixturevalue("cluster"), request.getfixturevalue("store_url"))
         return
-    url, bed = sql_beds(request.param)
-    bed.empty()
-    with closing(House(bed)) as house:
-        yield Place(house, url)
+    url, testbed = sql_beds(request.param)
+    testbed.empty()
+    with closing(Cluster(testbed)) as cluster:
+        yield UserStore(cluster, url)

@@ -14,16 +14,16 @@ from zoneinfo import ZoneInfo
 from rota.sched.base.ids import RunKey
 from rota.sched.broker.messages import Publish
 from rota.sched.broker.work import decode
-from rota.sched.member.stats import Stats
 from rota.sched.model.attempts import End
+from rota.sched.node.stats import Stats
 from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.scheduler.queue_depths import Depths
-from rota.sched.store.values import NewMember
+from rota.sched.store.values import NewNode
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from rota.sched.store.conformance import House
+    from rota.sched.store.conformance import Cluster
     from rota.sched.timing.schedule import Schedule
 
     from tests.clock import Clock
@@ -101,13 +101,13 @@ class Mailbox:
 
 
 @dataclass
-class Linked:
-    """Makes the house's synchronous link usable by the asyncio pipeline."""
+class AwaitedConnection:
+    """Makes the cluster's synchronous connection usable by the asyncio pipeline."""
 
-    house: House
+    cluster: Cluster
 
     async def run(self, txn: Any) -> Any:
-        return self.house.run(txn)
+        return self.cluster.run(txn)
 
 
 @dataclass
@@ -115,18 +115,18 @@ class Year:
     """A scheduler and a worker, and the runs in progress."""
 
     clock: Clock
-    house: House
+    cluster: Cluster
     held: list[tuple[datetime, Any]] = field(default_factory=list)
     began: dict[RunKey, datetime] = field(default_factory=dict)
     hold: Callable[[datetime], bool] = lambda _: False
     slow: timedelta = SLOW
 
     async def begin(self) -> None:
-        store = self.house.store
-        self.link, self.mailbox = Linked(self.house), Mailbox()
-        self.scheduler = await self.link.run(store.join(NewMember("scheduler", "h", 1, "0")))
-        self.worker = await self.link.run(store.join(NewMember("worker", "h", 1, "0")))
-        parts = (self.house.scheduling, self.link, self.mailbox, self.scheduler, SimpleNamespace(valid=True))
+        store = self.cluster.store
+        self.connection, self.mailbox = AwaitedConnection(self.cluster), Mailbox()
+        self.scheduler = await self.connection.run(store.join(NewNode("scheduler", "h", 1, "0")))
+        self.worker = await self.connection.run(store.join(NewNode("worker", "h", 1, "0")))
+        parts = (self.cluster.scheduling, self.connection, self.mailbox, self.scheduler, SimpleNamespace(valid=True))
         self.depths = Depths(1)
         self.dispatcher = Dispatcher(*parts, self.depths, Stats(), batch=500, window=2000)
 
@@ -136,8 +136,8 @@ class Year:
 
     def submit(self, when: Schedule, **fields: Any) -> str:
         """Submits a job and returns its id."""
-        job = self.house.job(when=when, **fields)
-        self.house.submit(job)
+        job = self.cluster.job(when=when, **fields)
+        self.cluster.submit(job)
         return job.id
 
     def ran(self, job_id: str) -> list[datetime]:
@@ -154,7 +154,7 @@ class Year:
         """Does everything that is due at this instant."""
         await self.depths.refresh(self.mailbox)  # otherwise the queue counts as full when it reaches its cap
         while True:
-            self.house.bed.wake()
+            self.cluster.testbed.wake()
             await self.dispatcher.round()
             await asyncio.sleep(0)  # lets the confirms arrive
             if self.mailbox.messages:
@@ -166,7 +166,7 @@ class Year:
         taken, self.mailbox.messages = self.mailbox.messages, []
         works = [work for body in taken for work in decode(body)]
         refs = [(RunKey(w.job_id, w.scheduled_for), w.dispatch) for w in works]
-        begun = (await self.link.run(self.house.store.begin(self.worker, refs))).begun if refs else []
+        begun = (await self.connection.run(self.cluster.store.begin(self.worker, refs))).begun if refs else []
         now = self.clock.now
         for b in begun:
             assert b.key not in self.began, f"{b.key} began twice"
@@ -179,7 +179,7 @@ class Year:
     async def _end(self, begun: Iterable[Any]) -> None:
         ends = [End(b.key, b.fence, "succeeded") for b in begun]
         if ends:
-            await self.link.run(self.house.store.settle(ends))
+            await self.connection.run(self.cluster.store.settle(ends))
 
     async def until(self, end: datetime, *, up: bool = True) -> None:
         """Moves the clock from one due time to the next, up to `end`."""

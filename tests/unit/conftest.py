@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey, new_job_id
-from rota.sched.broker.work import Work
+from rota.sched.broker.work import WorkItem
 from rota.sched.model.attempts import Begun
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 
@@ -24,7 +24,7 @@ class AnyStore:
         return lambda *args, **options: (name, args)
 
 
-class ScriptedLink:
+class ScriptedConnection:
     """Answers each transaction by its name, or raises the answer if it is an exception. `sent` lists the names."""
 
     def __init__(self, **answers):
@@ -89,7 +89,7 @@ def a_begun_run(key=None, fence=2, attempt=1, losses=0, **more):
 def a_delivered_attempt(**more):
     """An attempt that began long ago, and whose message is not settled yet."""
     run, long_ago = a_begun_run(**more), -3600.0  # the monotonic clock starts at 0 when the machine boots
-    job = DeliveredRun(SimpleNamespace(epoch=1, tag=1), Work(*run.key, 1), run.key, "mail", long_ago)
+    job = DeliveredRun(SimpleNamespace(epoch=1, tag=1), WorkItem(*run.key, 1), run.key, "mail", long_ago)
     unset = dict.fromkeys(("limit", "app", "on_cancel", "items"))
     handler = SimpleNamespace(name="work", hosted=False, schema={"additionalProperties": False}, **unset)
     return Attempt(job, run, handler, long_ago)

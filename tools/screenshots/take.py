@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 
 from common import ROTA, Bench, end, open_bench
 from rota import Client, after, cron, every
-from rota.sched.member.trends import Trends
+from rota.sched.node.trends import Trends
 from servers.chromium import open_chromium
 from shop import import_orders, report, send_invoice
 
@@ -103,11 +103,11 @@ def main() -> None:
     """Start the console, and open each screen."""
     with open_bench(name="screenshots") as bench:
         bench.env |= {"ROTA_APP": "shop:app", "PYTHONPATH": str(Path(__file__).parent)}
-        with bench.member("scheduler"), bench.member("worker", quiet=True):
+        with bench.node("scheduler"), bench.node("worker", quiet=True):
             bench.wait("the worker", lambda: bench.value("select count(*) > 0 from rota.handler"))
             fill(bench)
             bench.wait("a failure", lambda: bench.value("select count(*) > 0 from rota.run where state = 'retrying'"))
-            time.sleep(8)  # the members report their figures
+            time.sleep(8)  # the nodes report their figures
             bench.db.execute(MOVED, [str(Path(__file__).resolve().parent)])
             command = [ROTA, "web", "--json", "--listen", "127.0.0.1:0"]
             console = subprocess.Popen(command, env=bench.env, stdout=subprocess.PIPE, text=True)

@@ -22,7 +22,7 @@ from rota.workers.attempts.handover import NOTHING, Pending
 from rota.workers.attempts.log_buffer import LogBuffer, ReadLog, with_log
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.broker.messages import Delivery
-lazy from rota.sched.broker.work import Work
+lazy from rota.sched.broker.work import WorkItem
 lazy from rota.sched.handlers.handler import Handler
 lazy from rota.sched.store.transaction import Transaction
 
@@ -116,7 +116,7 @@ class DeliveredRun:
     """
 
     delivery: Delivery | None
-    work: Work
+    work: WorkItem
     key: RunKey
     queue: str
     arrived: float

@@ -18,7 +18,7 @@ lazy from rota.sched.model.attempts import End, Standing
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.model.job_graph import Known
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Transaction, Work
+lazy from rota.sched.store.transaction import SyncOrAsync, Transaction
 lazy from rota.sched.store.user_writes import Write
 
 MOST_WRITES, MOST_BYTES = 1000, 1_000_000
@@ -98,7 +98,7 @@ def hand_over(
     settle: Callable[[list[End]], Any],
     execute: Callable[[list[list[Write]]], Any],
     drive: Callable[[Transaction[Any]], Any],
-) -> Work[dict[RunKey, Standing]]:
+) -> SyncOrAsync[dict[RunKey, Standing]]:
     """Stores the outcomes, writes and jobs of runs in the caller's transaction, which the caller then commits.
 
     Each run comes with an `End`, which reports its completion, a checkpoint or a step. Returns the runs whose end the

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from rota.sched.base.sizes import FEW, LARGE
 from rota.workers.concurrency.garbage import Threshold
 lazy from rota.sched.base.ids import RunKey
-lazy from rota.sched.member.heartbeat import Trust
+lazy from rota.sched.node.heartbeat import Lease
 lazy from rota.workers.attempts.attempt import Attempt
 
 BATCH = 500
@@ -32,7 +32,7 @@ class Slots:
     """
 
     concurrency: int
-    trust: Trust
+    lease: Lease
     spared: Callable[[], int]
     wake: asyncio.Event
     ahead: bool = True
@@ -70,7 +70,7 @@ class Slots:
 
     def room(self) -> int:
         """The number of runs that may begin now."""
-        if self.paused or self.kept or not (self.open and self.trust.valid):
+        if self.paused or self.kept or not (self.open and self.lease.valid):
             return 0
         now = time.monotonic()
         while self._short and self._short[0] < now - 0.1:
@@ -98,7 +98,7 @@ class Slots:
 
     def full(self, seconds: float) -> bool:
         """Whether all slots are busy, and no run has begun or ended for this many seconds."""
-        return self.trust.valid and not self.room() and time.monotonic() - self._moved >= seconds
+        return self.lease.valid and not self.room() and time.monotonic() - self._moved >= seconds
 
     def fill(self, attempts: list[Attempt]) -> None:
         self.running.update({(each.run.key, each.run.fence): each for each in attempts})

@@ -19,7 +19,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
-from rota.sched.member.lifecycle import Backoff, until_first
+from rota.sched.node.lifecycle import Backoff, until_first
 from rota.sched.store.user_writes import Patience
 from rota.workers.attempts.handover import MOST_BYTES, MOST_WRITES
 from rota.workers.commits.connection_pools import WRITE_CONNECTIONS, Pools

@@ -13,7 +13,7 @@ from typing import Any
 from rota.sched.base.durations import rough_text
 from rota.sched.base.errors import Unreachable
 from rota.workers.concurrency.forks import running_loop
-lazy from rota.sched.store.transaction import Work
+lazy from rota.sched.store.transaction import SyncOrAsync
 lazy from rota.workers.attempts.attempt import Attempt
 
 LONGEST_WAIT = 300.0
@@ -45,7 +45,7 @@ class Line:
         self._ask_at = 0.0
         self._refusal = ""
 
-    def take_turn(self, attempt: Attempt, call: Callable[[], Any], *, awaited: bool) -> Work[Any]:
+    def take_turn(self, attempt: Attempt, call: Callable[[], Any], *, awaited: bool) -> SyncOrAsync[Any]:
         """Returns the result of a call that needs a connection. Raises Unreachable if the attempt cannot wait any longer."""
         since, ticket, in_line = time.monotonic(), object(), False
         try:

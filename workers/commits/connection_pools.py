@@ -12,12 +12,12 @@ from typing import Any
 
 from rota.sched import watchdog
 from rota.sched.base.stalls import CONNECTION_LIMIT
-from rota.sched.store.shared_links import SharedAsyncLink, SharedLink
+from rota.sched.store.shared_connections import SharedAsyncConnection, SharedConnection
 from rota.workers.commits.connection_line import Line
 from rota.workers.concurrency import event_loop, forks
 lazy import sqlalchemy as sa
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Transaction, Work
+lazy from rota.sched.store.transaction import SyncOrAsync, Transaction
 lazy from rota.workers.attempts.attempt import Attempt
 lazy from sqlalchemy import event
 lazy from sqlalchemy.ext.asyncio import AsyncEngine
@@ -42,10 +42,10 @@ class Pools:
         self.store = store
         self._depth = forks.depth
         self._size = min(MOST_TRANSACTIONS, concurrency)
-        self._link = SharedLink(store, "handlers")
-        self._async_link = SharedAsyncLink(store, "handlers")
-        self._links_used = math.inf
-        """When the last request on `_link` or `_async_link` ended, on the monotonic clock. Infinite if none is open."""
+        self._connection = SharedConnection(store, "handlers")
+        self._async_connection = SharedAsyncConnection(store, "handlers")
+        self._connections_used = math.inf
+        """When the last request on `_connection` or `_async_connection` ended, on the monotonic clock. Infinite if none is open."""
         self._pools: dict[sa.Engine | AsyncEngine, _Pool] = {}
         self.step_commits: Any = None
         """The `StepCommits` of this process, once a handler has steps."""
@@ -56,7 +56,7 @@ class Pools:
         self.stopping: Callable[[], bool] = lambda: False
         """Whether the worker is stopping. Its runs then begin no further step."""
         self.line = Line()
-        """The runs that wait for `_link` or `_async_link`, the connections for requests such as `ctx.submit`."""
+        """The runs that wait for `_connection` or `_async_connection`, the connections for requests such as `ctx.submit`."""
         self.client_line = Line()
         """The runs that wait for the connection of a `Client`."""
 
@@ -104,9 +104,9 @@ class Pools:
     def run[T](self, txn: Transaction[T]) -> T:
         """Runs a request of a handler in a transaction of its own."""
         try:
-            return self._link.run(txn)
+            return self._connection.run(txn)
         finally:
-            self._links_used = time.monotonic()
+            self._connections_used = time.monotonic()
 
     async def arun[T](self, txn: Transaction[T]) -> T:
         """The asyncio twin of `run`."""
@@ -115,11 +115,11 @@ class Pools:
         # A timer keeps the context variables of its task alive even after it is cancelled. So the request runs in an
         # empty context, and not in that of the run.
         try:
-            return await asyncio.create_task(self._async_link.run(txn), context=Context())
+            return await asyncio.create_task(self._async_connection.run(txn), context=Context())
         finally:
-            self._links_used = time.monotonic()
+            self._connections_used = time.monotonic()
 
-    def request[T](self, attempt: Attempt, txn: Transaction[T], *, awaited: bool) -> Work[T]:
+    def request[T](self, attempt: Attempt, txn: Transaction[T], *, awaited: bool) -> SyncOrAsync[T]:
         """Calls `arun` or `run`, and waits for a connection if the store refuses one."""
         call: Callable[[Transaction[T]], Any] = self.arun if awaited else self.run
         return self.line.take_turn(attempt, partial(call, txn), awaited=awaited)
@@ -133,19 +133,19 @@ class Pools:
         for engine, pool in self._pools.copy().items():
             if pool.idle_since <= _idle_before() and not inspect.iscoroutinefunction(engine.dispose):
                 engine.dispose()
-        if self._links_used <= _idle_before():
-            self._links_used = math.inf
-            self._link.close()
+        if self._connections_used <= _idle_before():
+            self._connections_used = math.inf
+            self._connection.close()
 
     async def close(self, used_before: float = math.inf) -> None:
         for engine, pool in self._pools.copy().items():
             if pool.idle_since <= used_before:
                 dispose: Any = engine.dispose
                 await (dispose() if inspect.iscoroutinefunction(dispose) else asyncio.to_thread(dispose))
-        if self._links_used <= used_before:
-            self._links_used = math.inf
-            await self._async_link.close()
-            await asyncio.to_thread(self._link.close)
+        if self._connections_used <= used_before:
+            self._connections_used = math.inf
+            await self._async_connection.close()
+            await asyncio.to_thread(self._connection.close)
 
 
 def _idle_before() -> float:

@@ -16,11 +16,11 @@ from contextvars import Context
 from typing import Any
 
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Snooze, Suspend
-from rota.sched.store.shared_links import PerProcess
+from rota.sched.store.shared_connections import PerProcess
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.attempts.judge_attempt import cancelled_by, success, verdict_in
 from rota.workers.commits.left_code import outlast
-lazy from rota.sched.store.transaction import Work
+lazy from rota.sched.store.transaction import SyncOrAsync
 lazy from rota.workers.attempts.attempt import Attempt
 
 log = logging.getLogger("rota.workers.transaction")
@@ -34,7 +34,7 @@ _TO_CANCEL = (
 )
 
 
-def roll_back(attempt: Attempt, error: BaseException, *, awaited: bool) -> Work[None]:
+def roll_back(attempt: Attempt, error: BaseException, *, awaited: bool) -> SyncOrAsync[None]:
     """Discards what is not committed, because the handler has raised `error`. An ended block still commits with `Cancel`.
 
     Raises NoRetry for a `Snooze` or `Cancel` that has discarded something, unless a user has requested a cancel.
@@ -67,7 +67,7 @@ def note_dropped(attempt: Attempt, error: BaseException, first_job: int = 0, und
         attempt.dropped += attempt.pending.described(0, first_job) + undone
 
 
-def conclude(attempt: Attempt, value: Any, error: BaseException | None, *, awaited: bool) -> Work[None]:
+def conclude(attempt: Attempt, value: Any, error: BaseException | None, *, awaited: bool) -> SyncOrAsync[None]:
     """Stores what the handler has left open, once it and its hooks have ended."""
     if error is not None:
         yield from roll_back(attempt, error, awaited=awaited)
@@ -80,7 +80,7 @@ def conclude(attempt: Attempt, value: Any, error: BaseException | None, *, await
             yield from attempt.steps.defer_stop(awaited=awaited)
 
 
-def _commit(attempt: Attempt, value: Any, error: BaseException | None, *, awaited: bool) -> Work[None]:
+def _commit(attempt: Attempt, value: Any, error: BaseException | None, *, awaited: bool) -> SyncOrAsync[None]:
     """Commits an ended block together with the run's outcome."""
     if not (block := attempt.block) or not block.ended or isinstance(error, GeneratorExit):
         return

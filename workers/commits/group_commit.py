@@ -72,7 +72,7 @@ def commit(pools: Pools, group: Group, patience: Patience) -> Mapping[RunKey, St
             settle = partial(store.complete, connection, patience=patience)
             execute, drive = partial(_execute, store, connection), partial(store.drive, connection)
             connection.begin()
-            with store.seal(connection):
+            with store.forbid_commit(connection):
                 refused = run_now(hand_over(store, runs, settle, execute, drive))
             connection.commit()
     except WriteFailed as failed:

@@ -1,4 +1,4 @@
-"""Decides whether the end of an attempt has to wait for code that the handler has left (`held_ends.py`)."""
+"""Decides whether the end of an attempt has to wait for code that the handler has left (`deferred_ends.py`)."""
 
 import asyncio
 import json
@@ -13,7 +13,7 @@ from rota.sched.model.attempts import LOG
 from rota.sched.store.common.limits.admission import keeps_others_out
 from rota.workers.concurrency.left_work import left_by, names_of
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Transaction, Work
+lazy from rota.sched.store.transaction import SyncOrAsync, Transaction
 lazy from rota.workers.attempts.attempt import Attempt
 lazy from rota.workers.commits.connection_pools import Pools
 
@@ -35,14 +35,14 @@ def report_of(attempt: Attempt, outcome: str, *, error: str | None = None) -> st
 def others_wait(store: Store, attempt: Attempt) -> Transaction[bool]:
     run, app = attempt.run, attempt.handler.app
     cleans_up = attempt.handler.on_cancel or (attempt.cancelled and app and app.cancel_handler)
-    surely = bool(attempt.policy.child or cleans_up) or run.order_key is not None
-    return keeps_others_out(store, run.key, surely=surely)
+    has_gates = bool(attempt.policy.child or cleans_up) or run.order_key is not None
+    return keeps_others_out(store, run.key, has_gates=has_gates)
 
 
 def outlast(
     attempt: Attempt, pools: Pools, *, failed: bool = False, awaited: bool = False, error: str | None = None
-) -> Work[None]:
-    """Waits as `HeldEnds` does, where the handler's own process stores the outcome, or passes it to a worker."""
+) -> SyncOrAsync[None]:
+    """Waits as `DeferredEnds` does, where the handler's own process stores the outcome, or passes it to a worker."""
     for turn in takewhile(lambda _: attempt.work and left_by(attempt) and not attempt.lingered, count()):
         # The first pause is short, because a task that the handler has just cancelled ends at once.
         yield (asyncio.sleep if awaited else time.sleep)(0.1 if turn else 0.001)

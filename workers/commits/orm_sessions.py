@@ -36,7 +36,7 @@ Rota uses it to find the block of a session that is not bound to a connection ye
 
 
 @dataclass(slots=True)
-class _Work:
+class _SessionTransaction:
     """The current transaction of a session.
 
     joined: the session has set its savepoint on the block's connection.
@@ -56,7 +56,7 @@ class Sessions:
         self._connection, self._mark = connection, mark
         self._undo: WeakKeyDictionary[SessionTransaction, Callable[[], None]] = WeakKeyDictionary()
         """A session sets its savepoint only with its next statement. Its rollback also undoes the calls of `ctx` before that."""
-        self._work: dict[Session, _Work] = {}
+        self._work: dict[Session, _SessionTransaction] = {}
         """The sessions that are in a transaction. Those that have joined are in the order of their savepoints."""
         self._rolls_back: dict[Session, bool] = {}
         """All sessions, each with whether the user has chosen `create_savepoint`, and so expects `close()` to roll back."""
@@ -116,10 +116,10 @@ class Sessions:
             self._wrap(session)
         if session.join_transaction_mode == "conditional_savepoint" and self._connection in _binds(session):
             session.join_transaction_mode = "create_savepoint"
-        self._work[session] = _Work()
+        self._work[session] = _SessionTransaction()
 
     def join(self, session: Session) -> None:
-        self._work[session] = self._work.pop(session, _Work())
+        self._work[session] = self._work.pop(session, _SessionTransaction())
         self._work[session].joined = True
         if not sa.event.contains(self._connection, "after_cursor_execute", self._note_write):
             sa.event.listen(self._connection, "after_cursor_execute", self._note_write)

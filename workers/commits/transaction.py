@@ -15,7 +15,7 @@ from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
 from rota.sched.base.sockets import Borrowed
 from rota.sched.handlers.exceptions import FinalRefusal, Suspend
 from rota.sched.model.attempts import End
-from rota.sched.store.transaction import Joined, Transaction, Work, run_awaited, run_now
+from rota.sched.store.transaction import Joined, SyncOrAsync, Transaction, run_awaited, run_now
 from rota.sched.store.user_writes import Write, execute_in_order
 from rota.workers.attempts import results
 from rota.workers.attempts.handover import NOTHING, Pending, hand_over
@@ -144,7 +144,7 @@ class HandlerTransaction(Joined):
         async with self._turn:
             return await run_awaited(self._request(txn))
 
-    def _request[T](self, txn: Transaction[T]) -> Work[T]:
+    def _request[T](self, txn: Transaction[T]) -> SyncOrAsync[T]:
         self.check_inside()
         yield self._prepare(to_end=False)
         self.traces.busy |= not txn.reads
@@ -173,7 +173,7 @@ class HandlerTransaction(Joined):
 
     # Beginning and ending.
 
-    def _open(self) -> Work[Any]:
+    def _open(self) -> SyncOrAsync[Any]:
         """Begins the transaction, and returns the connection for the handler."""
         attempt = self._attempt
         if self._checkpoint is not None and attempt.steps and attempt.step is None and not attempt.block:
@@ -192,7 +192,7 @@ class HandlerTransaction(Joined):
         self._first = first or self
         return (yield from first.open_later() if first else self._open_first())
 
-    def _open_first(self) -> Work[Any]:
+    def _open_first(self) -> SyncOrAsync[Any]:
         attempt = self._attempt
         self._connection, self._endings, self._closing = None, ExitStack(), False
         try:
@@ -217,7 +217,7 @@ class HandlerTransaction(Joined):
         (driver := self._driver()).savepoints = self.savepoints
         return driver
 
-    def _write_pending(self) -> Work[None]:
+    def _write_pending(self) -> SyncOrAsync[None]:
         """Executes the statements that `ctx.write` has recorded, at the start and at the end of the block.
 
         They may have to wait for a lock, so they come before the statement that locks the run.
@@ -240,7 +240,7 @@ class HandlerTransaction(Joined):
 
         return undo
 
-    def _leave(self, error: BaseException | None) -> Work[None]:
+    def _leave(self, error: BaseException | None) -> SyncOrAsync[None]:
         """The end of the `with`."""
         attempt = self._attempt
         if self._first is not self or self._later:
@@ -264,7 +264,7 @@ class HandlerTransaction(Joined):
         end = None if self._checkpoint is None else attempt.end("checkpoint", result=self._checkpoint, waits=True)
         return (yield from self._close(end))
 
-    def _ends_idle(self) -> Work[bool]:
+    def _ends_idle(self) -> SyncOrAsync[bool]:
         """Whether the block is idle. It then takes no more calls."""
         attempt = self._attempt
         idle = not self._has_calls() and (yield self._in_sync(lambda _: self.traces.is_idle()))
@@ -314,7 +314,7 @@ class HandlerTransaction(Joined):
         self.ended, self._entry, self._raw, self._undone = False, object(), later._raw, ()
         WATCH.get().since.pop(self._linger, None)
 
-    def open_later(self) -> Work[Any]:
+    def open_later(self) -> SyncOrAsync[Any]:
         assert self._later is not None
         endings = self._later.endings
         try:
@@ -328,7 +328,7 @@ class HandlerTransaction(Joined):
         _INSIDE.set(self._entry)
         return self.connection
 
-    def leave_later(self, error: BaseException | None) -> Work[None]:
+    def leave_later(self, error: BaseException | None) -> SyncOrAsync[None]:
         assert self._later is not None
         if error is not None:
             note_dropped(self._attempt, error, len(self._later.before[2].jobs), self._undone)
@@ -341,7 +341,7 @@ class HandlerTransaction(Joined):
             raise
         return (yield from self._end_later(None))
 
-    def _end_later(self, error: BaseException | None) -> Work[None]:
+    def _end_later(self, error: BaseException | None) -> SyncOrAsync[None]:
         """Releases the savepoint, or rolls back to it. The transaction then waits for the handler's return again."""
         assert self._later is not None
         attempt, (endings, before) = self._attempt, self._later
@@ -382,7 +382,7 @@ class HandlerTransaction(Joined):
                     Borrowed(fileno=self._socket).shutdown(socket.SHUT_RDWR)
         log.error("run %s: %s", self._attempt.run.key, LINGERED)
 
-    def _close(self, outcome: End | BaseException | None) -> Work[None]:
+    def _close(self, outcome: End | BaseException | None) -> SyncOrAsync[None]:
         """Commits together with an `End`, or an idle block without one. Rolls back if the handler or the store has raised an error."""
         attempt, committed, self._closing = self._attempt, False, True
         end, error = (outcome, None) if isinstance(outcome, End) else (None, outcome)
@@ -414,10 +414,10 @@ class HandlerTransaction(Joined):
         if committed:
             self._committed()
 
-    def _complete(self, end: End) -> Work[None]:
+    def _complete(self, end: End) -> SyncOrAsync[None]:
         attempt, store = self._attempt, self.pools.store
         with TURN:
-            # The fence of an attempt that has its outcome stays valid while other runs wait for its code (`held_ends.py`).
+            # The fence of an attempt that has its outcome stays valid while other runs wait for its code (`deferred_ends.py`).
             if attempt.over or attempt.ownership == "released" or attempt.completed or attempt.lingered:
                 refuse_if_over(attempt, self.pools)
             if self._later:
@@ -459,7 +459,7 @@ class HandlerTransaction(Joined):
 
     # The connection. In `async with`, the methods return awaitables.
 
-    def _begin(self) -> Work[None]:
+    def _begin(self) -> SyncOrAsync[None]:
         """Sets `_connection`, begins a transaction on it, and adds what ends that to `_endings`."""
         engine: Any = self.pools.async_engine if self.is_async else self.pools.engine
         if self._raw:

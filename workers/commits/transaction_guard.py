@@ -1,6 +1,6 @@
 """Guards the connection of `ctx.transaction()`: whatever the handler does with it, nothing commits without the run's completion.
 
-SQLAlchemy's events catch a commit or rollback through the connection's methods, on every store. `Store.seal` catches
+SQLAlchemy's events catch a commit or rollback through the connection's methods, on every store. `Store.forbid_commit` catches
 one through the driver's methods or in SQL text.
 All code here is synchronous. For an asyncio connection, it runs in `run_sync`.
 """
@@ -22,12 +22,12 @@ class Guard:
 
     def __init__(self, connection: sa.Connection, store: Store, savepoints: Savepoints) -> None:
         self._connection, self.savepoints = connection, savepoints
-        self._seal = ExitStack()
+        self._forbid_commit = ExitStack()
         self._ended: str | None = None
         """The call with which the handler tried to end the transaction. The guard rolled the transaction back at that point."""
         try:
             connection.begin()
-            self._seal.enter_context(store.seal(connection))
+            self._forbid_commit.enter_context(store.forbid_commit(connection))
         except BaseException:
             connection.invalidate()
             connection.close()
@@ -67,10 +67,10 @@ class Guard:
         self._sessions.close()
         try:
             if error is None:
-                self._seal.close()
+                self._forbid_commit.close()
                 connection.commit()
             else:
-                self._seal.__exit__(type(error), error, error.__traceback__)
+                self._forbid_commit.__exit__(type(error), error, error.__traceback__)
                 connection.rollback()
                 if isinstance(error, sa.exc.InvalidRequestError):  # the handler found the connection closed
                     self.refuse_if_ended()

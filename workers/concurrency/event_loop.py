@@ -17,7 +17,7 @@ from typing import Any
 from weakref import WeakSet
 
 from rota.sched.handlers.context import CURRENT
-from rota.sched.member.lifecycle import Interrupted
+from rota.sched.node.lifecycle import Interrupted
 from rota.workers.concurrency import forks
 from rota.workers.concurrency.forks import end_fork
 from rota.workers.concurrency.run_queue import with_routing

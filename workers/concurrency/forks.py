@@ -14,7 +14,7 @@ from functools import cache
 from typing import NoReturn
 lazy import socket
 
-from rota.sched.member.lifecycle import STOP_SIGNALS
+from rota.sched.node.lifecycle import STOP_SIGNALS
 
 depth = 0
 """The number of forks between the original process and this one. Code that has saved it can detect a fork.

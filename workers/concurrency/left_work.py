@@ -1,4 +1,4 @@
-"""Knows the calls and tasks of each attempt, so that its end can wait for them (`workers/held_ends.py`).
+"""Knows the calls and tasks of each attempt, so that its end can wait for them (`workers/deferred_ends.py`).
 
 Rota learns of a call from the executor that gets it, and of a task from its own event loop. It knows no other code.
 """
@@ -21,7 +21,7 @@ from rota.sched.handlers.context import AS_CALLER, CURRENT
 from rota.workers.concurrency.forks import running_loop
 
 type Attempt = Any  # the package `attempts` imports this one
-type Work = Future[Any] | asyncio.Task[Any]
+type Unfinished = Future[Any] | asyncio.Task[Any]
 
 log = logging.getLogger("rota.workers.executor")
 
@@ -68,7 +68,7 @@ def current_attempt(variables: Context | None = None) -> Attempt | None:
     return getattr(variables.get(CURRENT), "_whole", None) or getattr(variables.get(_POOL_CALL), "attempt", None)
 
 
-def count(work: Work, attempt: Attempt | None, call: PoolCall | None = None) -> None:
+def count(work: Unfinished, attempt: Attempt | None, call: PoolCall | None = None) -> None:
     """Counts a call or task for an attempt, until it is done."""
     if attempt is not None:
         attempt.work[work] = call
@@ -79,14 +79,14 @@ def count(work: Work, attempt: Attempt | None, call: PoolCall | None = None) -> 
             work.add_done_callback(forget, context=Context())  # it is no callback of the handler
 
 
-def _forget(known: dict[Work, Any], work: Work) -> None:
+def _forget(known: dict[Unfinished, Any], work: Unfinished) -> None:
     known.pop(work, None)
 
 
-def left_by(attempt: Attempt) -> list[Work]:
+def left_by(attempt: Attempt) -> list[Unfinished]:
     """The calls and tasks for which the end of an attempt still has to wait. The time for its tasks begins with the first question."""
     left = [work for work in attempt.work.copy() if not work.done()]
-    calls: list[Work] = [work for work in left if isinstance(work, Future)]
+    calls: list[Unfinished] = [work for work in left if isinstance(work, Future)]
     asker = asyncio.current_task() if running_loop() else None
     tasks = [
         work for work in left if isinstance(work, asyncio.Task) and work is not asker and work.get_loop().is_running()
@@ -103,7 +103,7 @@ def left_by(attempt: Attempt) -> list[Work]:
     return calls
 
 
-def names_of(left: Collection[Work]) -> str:
+def names_of(left: Collection[Unfinished]) -> str:
     names = {
         f"task {getattr(work.get_coro(), '__qualname__', '')!r}" if isinstance(work, asyncio.Task) else "call in a pool"
         for work in left

@@ -15,8 +15,8 @@ from typing import Any
 from rota.sched.base.durations import rough_text
 from rota.sched.base.errors import RotaError
 from rota.sched.handlers.context import CURRENT
-from rota.sched.member.heartbeat import Heartbeat, stack
 from rota.sched.model.attempts import entry
+from rota.sched.node.heartbeat import Heartbeat, stack
 from rota.workers.attempts.judge_attempt import describe
 from rota.workers.concurrency.event_loop import variables_in
 lazy from rota.workers.attempts.attempt import Attempt
@@ -43,7 +43,7 @@ class WorkerHeartbeat(Heartbeat):
 
     def run(self) -> None:
         with suppress(RotaError):  # connects before handlers can take all connections
-            self._link.run(self._store.identity())
+            self._connection.run(self._store.identity())
         super().run()
 
     def blocked_by(self) -> str:
@@ -68,7 +68,7 @@ class WorkerHeartbeat(Heartbeat):
             elif cause is None and attempt.handler.is_async and not attempt.isolated:
                 continue
             returns.append(attempt.logged(attempt.end("release", error=error, waits=True)))
-        self._link.run(self._store.settle(returns))
+        self._connection.run(self._store.settle(returns))
 
 
 def _blocked(cause: Attempt, seconds: float) -> LoopBlocked:

@@ -19,7 +19,7 @@ from rota.sched.model.on_cancel import OUTCOMES
 from rota.sched.store.common.clean_ups import live_clean_ups
 from rota.sched.store.common.needs.graph import left_of
 from rota.sched.store.common.needs.waiters import RESULT_PAGE, START
-from rota.sched.store.transaction import Steps, Work, transaction
+from rota.sched.store.transaction import Queries, SyncOrAsync, transaction
 from rota.sched.store.views import Filter
 from rota.workers.attempts.judge_attempt import TooEarly
 lazy from rota.sched.model.steps import Step
@@ -31,7 +31,7 @@ SOONEST, LATEST = 0.5, 60.0
 """The shortest and the longest pause between two checks for the children, in seconds."""
 
 
-def prepare(attempt: Attempt, pools: Pools, arguments: dict[str, Any], *, awaited: bool) -> Work[None]:
+def prepare(attempt: Attempt, pools: Pools, arguments: dict[str, Any], *, awaited: bool) -> SyncOrAsync[None]:
     """Adds `steps` and `children` to the argument. Raises TooEarly while a job below the cancelled run has not ended."""
     (cancelled,) = arguments.values()
     if cancelled["began"]:
@@ -39,7 +39,7 @@ def prepare(attempt: Attempt, pools: Pools, arguments: dict[str, Any], *, awaite
 
 
 @transaction(reads=True)
-def _finished_work(store: Store, cancelled: Mapping[str, Any]) -> Steps[dict[str, Any]]:
+def _finished_work(store: Store, cancelled: Mapping[str, Any]) -> Queries[dict[str, Any]]:
     key = RunKey(cancelled["job_id"], cancelled["scheduled_for"])
     rows = sorted((yield from store.steps_of(key)), key=lambda row: (not row.ended_at, row.ended_at, row.number))
     if not (yield from store.rows("history", Filter(jobs=[key.job_id], tick=key.scheduled_for, limit=1))):
@@ -70,7 +70,7 @@ def _is_single(call: Step, children: Sequence[Outcome]) -> bool:
     return len(children) == 1 and json.loads(call.fingerprints or "[0]") == [0]
 
 
-def _await_children(store: Store, call_id: str, since: str) -> Steps[None]:
+def _await_children(store: Store, call_id: str, since: str) -> Queries[None]:
     """A dead job has stopped, so it holds up nothing. Nor does a child that runs on for other jobs."""
     states = yield from left_of(store, call_id, (*OPEN, *OUTCOMES))
     awaited = [f"job {job} has not stopped" for job, state in states.items() if state in OPEN]
@@ -82,7 +82,7 @@ def _await_children(store: Store, call_id: str, since: str) -> Steps[None]:
         raise TooEarly(min(max(SOONEST, age / 4), LATEST), why)
 
 
-def _outcomes(store: Store, call_id: str) -> Steps[list[Outcome]]:
+def _outcomes(store: Store, call_id: str) -> Queries[list[Outcome]]:
     found, after = list[Outcome](), (call_id, *START[1:])
     while rows := (yield from store.member_rows(after, RESULT_PAGE, results=True)):
         for place, job_id, state, reason, result in rows:

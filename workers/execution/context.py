@@ -34,7 +34,7 @@ from rota.sched.store.common.needs import waiters
 from rota.sched.store.common.run_receipts import Receipts, signal_once, submit_once
 from rota.sched.store.common.steps import with_signals
 from rota.sched.store.common.submit import in_batches, undone_if_refused
-from rota.sched.store.transaction import Steps, Transaction, Work, run_awaited, run_now
+from rota.sched.store.transaction import Queries, SyncOrAsync, Transaction, run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
 from rota.workers.attempts import results
 from rota.workers.attempts.handover import MOST_WRITES, Pending
@@ -58,16 +58,16 @@ from rota.workers.steps.call import Call as StepCall
 from rota.workers.steps.journal import Journal
 from rota.workers.steps.step_failures import StepStoppedError, handled_error
 from rota.workers.steps.step_state import IN_STEP
-from rota.workers.steps.steps import Steps as RunSteps
+from rota.workers.steps.steps import Steps
 lazy import sqlalchemy as sa
 lazy from rota.sched.handlers.handler import Owner
-lazy from rota.sched.member.heartbeat import Trust
 lazy from rota.sched.model.job import Call, JobRef, NewJob
 lazy from rota.sched.model.limits import Limit
 lazy from rota.sched.model.needs import BatchMember
 lazy from rota.sched.model.policy import Duration
 lazy from rota.sched.model.steps import Signalled
-lazy from rota.sched.store.common.needs.waiters import Place
+lazy from rota.sched.node.heartbeat import Lease
+lazy from rota.sched.store.common.needs.waiters import EdgeKey
 lazy from rota.sched.store.common.wrong_connection import driver_of
 lazy from rota.sched.store.protocol import Store
 lazy from rota.workers.attempts.attempt import Attempt, Block
@@ -90,18 +90,18 @@ def _call(name: str, *, awaited: bool = False) -> StepCall:
 class RunContext(CallingRun, SharingRun):
     """The context of an attempt. `rota.Context` documents its members.
 
-    trust: the worker's lease. None if another process watches it.
+    lease: the worker's lease. None if another process watches it.
     """
 
-    _own_steps: RunSteps | None = None
+    _own_steps: Steps | None = None
     _own_repeats: Repeats | None = None
     _progress: str | None = None
 
-    def __init__(self, attempt: Attempt, pools: Pools, trust: Trust | None = None) -> None:
+    def __init__(self, attempt: Attempt, pools: Pools, lease: Lease | None = None) -> None:
         run, timeout = attempt.run, attempt.timeout
         self._whole = attempt
         self._pools = pools
-        self._trust = trust
+        self._lease = lease
         self.handler = attempt.handler.name
         self.job_id = run.key.job_id
         self.is_catchup, self.missed = run.catchup, run.missed
@@ -119,11 +119,11 @@ class RunContext(CallingRun, SharingRun):
         return self._whole if own is None or own.whole is not self._whole else own
 
     @property
-    def _steps(self) -> RunSteps:
+    def _steps(self) -> Steps:
         if self._own_steps is None:
             with TURN:
-                self._own_steps = self._own_steps or RunSteps(self._whole, self._pools, self._limit, self._thread)
-                self._own_steps.progress, self._own_steps.trust = self._progress, self._trust
+                self._own_steps = self._own_steps or Steps(self._whole, self._pools, self._limit, self._thread)
+                self._own_steps.progress, self._own_steps.lease = self._progress, self._lease
         return self._own_steps
 
     @property
@@ -173,7 +173,7 @@ class RunContext(CallingRun, SharingRun):
     @property
     def cancelled(self) -> bool:
         late = time.monotonic() > self._limit
-        expired = self._trust is not None and not self._trust.valid
+        expired = self._lease is not None and not self._lease.valid
         return (
             self._whole.cancelled
             or self._whole.ownership == "released"
@@ -214,7 +214,7 @@ class RunContext(CallingRun, SharingRun):
     def astep(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Coroutine[Any, Any, Any]:
         return self._to_await(name, step_retries.step(self._steps, _call(name, awaited=True), function, args, kwargs))
 
-    def _to_await[T](self, name: object, work: Work[T]) -> Coroutine[Any, Any, T]:
+    def _to_await[T](self, name: object, work: SyncOrAsync[T]) -> Coroutine[Any, Any, T]:
         """Notes a step's coroutine, so that a handler which forgets to await it does not succeed."""
         noted = self._steps.to_await
         if noted and getcoroutinestate(noted[-1][1]) != CORO_CREATED:
@@ -294,16 +294,16 @@ class RunContext(CallingRun, SharingRun):
             if not after:
                 return
 
-    def _members(self, after: Place | None) -> Transaction[tuple[list[BatchMember], Place | None]]:
+    def _members(self, after: EdgeKey | None) -> Transaction[tuple[list[BatchMember], EdgeKey | None]]:
         store, handlers = self._pools.store, getattr(self.app, "handlers", {})
         typed = {name: each.returns for name, each in handlers.items() if not each.returns.is_plain}
         return waiters.members(store, self.job_id, after, typed=typed)
 
-    def _request[T](self, txn: Transaction[T], *, awaited: bool) -> Work[T]:
+    def _request[T](self, txn: Transaction[T], *, awaited: bool) -> SyncOrAsync[T]:
         """Runs a transaction of the store, separately from any `ctx.transaction()` that is open."""
         return self._pools.request(self._attempt, txn, awaited=awaited)
 
-    def _with_connection(self, call: Callable[[], Any], *, awaited: bool) -> Work[Any]:
+    def _with_connection(self, call: Callable[[], Any], *, awaited: bool) -> SyncOrAsync[Any]:
         """Lets a request of any `Client` in this run wait for a connection, as the requests of `ctx` do."""
         return self._pools.client_line.take_turn(self._attempt, call, awaited=awaited)
 
@@ -361,7 +361,7 @@ class RunContext(CallingRun, SharingRun):
         with INHERITANCE.set(self._attempt.inheritance):
             return make(*args, **kwargs)
 
-    def _submit(self, jobs: Sequence[NewJob], *, awaited: bool) -> Work[list[JobRef]]:
+    def _submit(self, jobs: Sequence[NewJob], *, awaited: bool) -> SyncOrAsync[list[JobRef]]:
         """Stores jobs: all or none in the open transaction, and otherwise batch by batch."""
         refs: list[JobRef] = []
         if awaited and self._own_steps:
@@ -497,14 +497,14 @@ class RunContext(CallingRun, SharingRun):
         if (attempt := self._attempt).lost:
             raise superseded(attempt)
 
-        def steps() -> Steps[T]:
+        def queries() -> Queries[T]:
             holds = yield from self._pools.store.holds(attempt.run.key, attempt.run.fence)
             succeeded = attempt.phase == "returned" or self._whole.commit != "none"
             if not (holds or succeeded):
                 raise superseded(attempt)
-            return (yield from txn.steps())
+            return (yield from txn.queries())
 
-        return txn.with_steps(steps)
+        return txn.with_queries(queries)
 
     def progress(self, fraction: float, note: str = "") -> None:
         if not isinstance(fraction, Real | Decimal) or not 0 <= float(fraction) <= 1:
@@ -561,7 +561,7 @@ class RunContext(CallingRun, SharingRun):
             self._pools.stream_writer = self._pools.stream_writer or StreamWriter(self._pools)
         return Stream(self._whole, self._pools)
 
-    def _resume_stream(self, *, awaited: bool) -> Work[None]:
+    def _resume_stream(self, *, awaited: bool) -> SyncOrAsync[None]:
         """Comes before the handler and its hooks, if an earlier attempt has emitted a value."""
         attempt, stream = self._whole, self._new_stream()
         if attempt.run.has_steps:
@@ -580,7 +580,7 @@ class RunContext(CallingRun, SharingRun):
         use_checkpoint(self._attempt)
         return None if self._attempt.checkpoint is None else json.loads(self._attempt.checkpoint)
 
-    def _checkpoint(self, value: Any, *, awaited: bool) -> Work[None]:
+    def _checkpoint(self, value: Any, *, awaited: bool) -> SyncOrAsync[None]:
         attempt, text = self._attempt, results.checkpoint(value)
         self._check_in_time()
         if block := attempt.block:  # a rollback has to undo the checkpoint, and after the commit no attempt reads it

@@ -35,18 +35,18 @@ from rota.sched import watchdog
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import RotaError
 from rota.sched.base.stalls import AFTER
-from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff, until
+from rota.sched.node.lifecycle import STOP_SIGNALS, Backoff, until
 from rota.workers.attempts.log_buffer import ReadLog
 from rota.workers.attempts.tracebacks import STACK
 from rota.workers.concurrency import sentry_scopes
 from rota.workers.concurrency.programs import kill_session
 from rota.workers.concurrency.time_limit import TimeLimit
+from rota.workers.execution.crash_log import ANSWER_SECONDS, CrashLog
 from rota.workers.execution.isolated_child import LENGTH, live, order
-from rota.workers.execution.last_words import ANSWER_SECONDS, LastWords
 from rota.workers.execution.printed_lines import Pipes, write_all
 from rota.workers.processes.recycling import recycle_reason
-lazy from rota.sched.member.settings import Settings
 lazy from rota.sched.model.attempts import End
+lazy from rota.sched.node.settings import Settings
 lazy from rota.workers.attempts.attempt import Attempt
 lazy from rota.workers.processes.process_metrics import ProcessMetrics
 
@@ -322,9 +322,9 @@ class _Child:
         self._connection, there = socket.socketpair()
         with there, metrics.add_child() if metrics else nullcontext() as reports, ExitStack() as ours:
             ours.callback(self._connection.close)
-            self._words = ours.enter_context(closing(LastWords(settings.attempt_log)))
+            self._crash_log = ours.enter_context(closing(CrashLog(settings.attempt_log)))
             self._pipes = ours.enter_context(closing(Pipes(settings.attempt_log)))
-            output = Connection(os.dup(self._words.descriptor)), self._pipes.theirs
+            output = Connection(os.dup(self._crash_log.descriptor)), self._pipes.theirs
             self._process = mp.get_context("spawn").Process(
                 target=live, args=(settings, there, prepare, reports, output), name=PROCESS_NAME
             )
@@ -357,21 +357,21 @@ class _Child:
             raise EOFError
         self._answer = asyncio.get_running_loop().create_future()
         self._attempt, attempt.log = attempt, None
-        self._words.clear()
+        self._crash_log.clear()
         self._pipes.clear()
         self._writer.write(order(attempt))
         return await self._answer
 
     def release(self, *, failed: bool) -> None:
         """Detaches the process from its attempt. A failed attempt gets the log lines that the process has kept."""
-        if failed and self._attempt is not None and self._words.size:
-            self._attempt.log = ReadLog(self._words.size, self._words.lines() + self._pipes.lines())
+        if failed and self._attempt is not None and self._crash_log.size:
+            self._attempt.log = ReadLog(self._crash_log.size, self._crash_log.lines() + self._pipes.lines())
         self._attempt = None
 
     async def ask_for_stack(self) -> None:
         if self.begun and not self._over():
-            self._words.ask(self._pid)
-            await until(lambda: bool(self.answer or self._words.stack()), ANSWER_SECONDS)
+            self._crash_log.ask(self._pid)
+            await until(lambda: bool(self.answer or self._crash_log.stack()), ANSWER_SECONDS)
 
     def with_stack(self, error: Exception) -> Exception:
         """Attaches the last stack of the process, which has ended, to an error."""
@@ -419,12 +419,12 @@ class _Child:
         try:
             return await self._stop(seconds)
         finally:
-            self._stack = self._words.stack()
+            self._stack = self._crash_log.stack()
             self.release(failed=True)
             self._pipes.close()
-            if self._words.crashed():
-                write_all(2, self._words.dump().encode())
-            self._words.close()
+            if self._crash_log.crashed():
+                write_all(2, self._crash_log.dump().encode())
+            self._crash_log.close()
 
     async def _stop(self, seconds: float) -> int | None:
         by_itself = await until(self._over, seconds)  # its own children can keep the pipes of a dead process open

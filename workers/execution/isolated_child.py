@@ -29,7 +29,7 @@ from rota.sched.apps.several_apps import picker
 from rota.sched.base.chance import CHANCE
 from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
-from rota.sched.member.lifecycle import STOP_SIGNALS, enable_own_loggers
+from rota.sched.node.lifecycle import STOP_SIGNALS, enable_own_loggers
 from rota.sched.store import open_store
 from rota.sched.store.transaction import run_now
 from rota.workers.attempts.attempt import Attempt
@@ -44,15 +44,15 @@ from rota.workers.concurrency.run_threads import Threads
 from rota.workers.execution import log_capture
 from rota.workers.execution.call_handler import StartVariables
 from rota.workers.execution.context import RunContext
+from rota.workers.execution.crash_log import ASK, CrashLog
 from rota.workers.execution.failure_log import frames_of, release
-from rota.workers.execution.last_words import ASK, LastWords
 from rota.workers.execution.printed_lines import Streams
 from rota.workers.processes.process_metrics import ProcessMetrics, of_app
 from rota.workers.processes.recycling import resident_memory
 from rota.workers.processes.worker_processes import begin_as_child
 lazy from rota.sched.apps.app import App
-lazy from rota.sched.member.settings import Settings
 lazy from rota.sched.model.attempts import End
+lazy from rota.sched.node.settings import Settings
 
 LENGTH = struct.Struct(">I")
 """The length of a JSON message in bytes, which precedes the message."""
@@ -79,7 +79,7 @@ def live(
     """The main function of the process. It calls `prepare` first, which sets up logging like in the worker.
 
     metrics: the pipe for the app's metrics. None if the worker serves no metrics.
-    output: the shared file from which the worker reads this process's log and stack even after a crash (`LastWords`),
+    output: the shared file from which the worker reads this process's log and stack even after a crash (`CrashLog`),
         and the socket for the pipes of stdout and stderr.
     """
     os.setsid()
@@ -91,12 +91,12 @@ def live(
     separate_forks()
     close_in_forks(connection)
     with output[0] as file:
-        words = LastWords(settings.attempt_log, descriptor=os.dup(file.fileno()))
+        crash_log = CrashLog(settings.attempt_log, descriptor=os.dup(file.fileno()))
     streams = Streams(output[1], settings.attempt_log)
     faulthandler.enable()
     if prepare is not None:
         prepare()
-    _Child(settings, connection, words, streams).run(metrics)
+    _Child(settings, connection, crash_log, streams).run(metrics)
 
 
 def _leave_to_worker(*_: object) -> None:
@@ -115,8 +115,8 @@ class _Reporting(Attempt):
 
 
 class _Child:
-    def __init__(self, settings: Settings, connection: socket.socket, words: LastWords, streams: Streams) -> None:
-        self._settings, self._words, self._streams = settings, words, streams
+    def __init__(self, settings: Settings, connection: socket.socket, crash_log: CrashLog, streams: Streams) -> None:
+        self._settings, self._crash_log, self._streams = settings, crash_log, streams
         self._awaited: Coroutine[Any, Any, Any] | None = None
         self._attempt: Attempt | None = None
         self._connection = connection
@@ -150,7 +150,7 @@ class _Child:
             if metrics is not None:
                 self._metrics.report_to(metrics)
             signal.signal(ASK, self._write_awaited)
-            self._words.write_stacks()
+            self._crash_log.write_stacks()
             log_capture.keep(self._settings.attempt_log, printed=False)
             self._send({"ready": True})
             self._serve(app, StartVariables(variables, lambda _, coroutine: self._await(coroutine)))
@@ -181,7 +181,7 @@ class _Child:
         worker.
         """
         attempt.report = lambda name, value: self._send({"set": [name, value]})
-        attempt.variables, attempt.log = start_variables.copy(), self._words.buffer()
+        attempt.variables, attempt.log = start_variables.copy(), self._crash_log.buffer()
         self._streams.begin()
         try:
             value, error = attempt.variables.run(self._call, attempt), None
@@ -227,7 +227,7 @@ class _Child:
     def _write_awaited(self, *_: object) -> None:
         """Writes the stack of the handler's coroutine if it is suspended. `faulthandler` sees only the stacks of threads."""
         if getattr(self._awaited, "cr_suspended", False):
-            self._words.write(frames_of(self._awaited, self._attempt))
+            self._crash_log.write(frames_of(self._awaited, self._attempt))
 
     def _send(self, message: dict[str, Any]) -> None:
         body = json.dumps(message).encode()

@@ -71,5 +71,5 @@ class Repeats:
             if url == pools.store.masked_url:
                 pools.run(request)
             else:
-                with closing(store.link("client")) as link:
-                    link.run(request)
+                with closing(store.connection("client")) as connection:
+                    connection.run(request)

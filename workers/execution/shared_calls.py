@@ -16,9 +16,9 @@ from typing import Any
 
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import RetryAfter
-from rota.sched.member.lifecycle import set_within
 from rota.sched.model.attempts import TOGETHER
 from rota.sched.model.inheritance import INHERITANCE
+from rota.sched.node.lifecycle import set_within
 from rota.workers.attempts.judge_attempt import DETAILS, verdict_in
 from rota.workers.concurrency import lazy_results
 from rota.workers.concurrency.left_work import count

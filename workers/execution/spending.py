@@ -12,11 +12,11 @@ from concurrent.futures import Future
 from contextvars import Context
 
 from rota.sched.base.errors import Unreachable
-from rota.sched.member.lifecycle import Backoff
 from rota.sched.model.limits import Limit
 from rota.sched.model.limits.cost import check_spend, cost_in
+from rota.sched.node.lifecycle import Backoff
 from rota.sched.store.common.limits.spending import spend
-lazy from rota.sched.store.transaction import Work
+lazy from rota.sched.store.transaction import SyncOrAsync
 lazy from rota.workers.attempts.attempt import Attempt
 lazy from rota.workers.commits.connection_pools import Pools
 
@@ -48,7 +48,7 @@ class Spending:
             if amount > paid:
                 self._stored = self._writer.send((limit, key), amount - paid)
 
-    def wait(self, *, awaited: bool) -> Work[None]:
+    def wait(self, *, awaited: bool) -> SyncOrAsync[None]:
         if (stored := self._stored) and not stored.done():
             yield asyncio.wrap_future(stored) if awaited else stored.result()
 

@@ -15,7 +15,7 @@ from rota.sched.base.json_schema import check_json
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.steps import VALUE_LIMIT
 from rota.sched.model.streams import HANDLER, MOST_VALUES, STREAM_LIMIT, Batch, Entry, digest, names, replayed, since
-from rota.sched.store.transaction import Steps, Transaction, Work, transaction
+from rota.sched.store.transaction import Queries, SyncOrAsync, Transaction, transaction
 lazy from rota.sched.model.attempts import End
 lazy from rota.workers.attempts.attempt import Attempt
 lazy from rota.workers.commits.connection_pools import Pools
@@ -126,7 +126,7 @@ class Stream:
 
     # Tries that run again.
 
-    def resume(self, journal: Journal, *, awaited: bool) -> Work[None]:
+    def resume(self, journal: Journal, *, awaited: bool) -> SyncOrAsync[None]:
         """Continues the stream of earlier attempts. Forgets the handler's last values, and those of steps that have left no row."""
         totals = yield from self._ask(self._pools.store.stream_totals(self.attempt.run.key), awaited=awaited)
         if not totals:  # housekeeping has just deleted the stream of a tick that a backfill runs again
@@ -145,14 +145,14 @@ class Stream:
             self._replays = lambda: not latest <= journal.reached.keys()
         self._forget([*own[len(final) :], *(entry for entries in found.values() for entry in entries)])
 
-    def restart(self, step: str, checkpoint: str | None, *, awaited: bool) -> Work[None]:
+    def restart(self, step: str, checkpoint: str | None, *, awaited: bool) -> SyncOrAsync[None]:
         """Comes before each try of a step's function."""
         if step in self._sources:
             yield from self.wait(awaited=awaited)
             self._forget(since((yield from self._read([step], awaited=awaited))[step], checkpoint))
         self.mark_calls(step)
 
-    def _read(self, sources: Iterable[str], *, awaited: bool) -> Work[dict[str, list[Entry]]]:
+    def _read(self, sources: Iterable[str], *, awaited: bool) -> SyncOrAsync[dict[str, list[Entry]]]:
         found = defaultdict[str, list[Entry]](list)
         if sources := sorted(sources):
             read = self._pools.store.stream_entries(self.attempt.run.key, sources)
@@ -160,7 +160,7 @@ class Stream:
                 found[entry.source].append(entry)
         return found
 
-    def _ask(self, request: Transaction[Any], *, awaited: bool) -> Work[Any]:
+    def _ask(self, request: Transaction[Any], *, awaited: bool) -> SyncOrAsync[Any]:
         return self._pools.request(self.attempt, request, awaited=awaited)
 
     def _forget(self, entries: Iterable[Entry]) -> None:
@@ -184,11 +184,11 @@ class Stream:
                 future.set_result(None)
         return future
 
-    def wait(self, *, awaited: bool, unless_locked: bool = False) -> Work[None]:
+    def wait(self, *, awaited: bool, unless_locked: bool = False) -> SyncOrAsync[None]:
         if not (future := self.stored(unless_locked=unless_locked)).done():
             yield asyncio.wrap_future(future) if awaited else future.result()
 
-    def store_with(self, drive: Callable[[Transaction[Any]], Any], *, awaited: bool) -> Work[None]:
+    def store_with(self, drive: Callable[[Transaction[Any]], Any], *, awaited: bool) -> SyncOrAsync[None]:
         """Comes before the commit of a block. If the block's locks keep the writer out, the block stores the entries itself.
 
         It cannot always do that, because under REPEATABLE READ it would not see what the writer has just stored.
@@ -198,9 +198,9 @@ class Stream:
             yield from self.wait(awaited=awaited, unless_locked=True)
 
         @transaction()
-        def append(batch: Batch) -> Steps[None]:
+        def append(batch: Batch) -> Queries[None]:
             yield from store.lock_attempt(batch.key, batch.fence)
-            yield from store.append_entries([batch]).steps()
+            yield from store.append_entries([batch]).queries()
 
         if entries := [entry for entry in self.unsent.copy() if entry.position <= last]:
             yield drive(append(Batch(self.attempt.run.key, self.attempt.run.fence, entries)))

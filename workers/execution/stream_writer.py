@@ -5,8 +5,8 @@ import threading
 import time
 from contextvars import Context
 
-from rota.sched.member.lifecycle import Backoff
 from rota.sched.model.streams import Batch
+from rota.sched.node.lifecycle import Backoff
 lazy from rota.workers.commits.connection_pools import Pools
 lazy from rota.workers.execution.stream import Stream
 

@@ -16,15 +16,15 @@ import sqlalchemy as sa
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import Refused
 from rota.sched.base.ids import RunKey
-from rota.sched.broker.work import Work
+from rota.sched.broker.work import WorkItem
 from rota.sched.model.attempts import Begun
-from rota.sched.store.sql.link import READS
+from rota.sched.store.sql.connection import READS
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import summary_of
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.execution.call_handler import StartVariables
 from rota.workers.execution.context import RunContext
-from rota.workers.simulated import Trusted
+from rota.workers.simulated import EndlessLease
 lazy from rota.sched.handlers.handler import Handler
 lazy from rota.sched.store.transaction import Transaction
 lazy from sqlalchemy.ext.asyncio import AsyncEngine
@@ -80,7 +80,7 @@ async def why_it_stops(pools: Pools, handler: Handler[..., Any], key: RunKey, ro
     attempt.variables = variables = start.copy()
 
     def invoke() -> Any:
-        return RunContext(attempt, pools, Trusted()).invoke()  # type: ignore[arg-type]
+        return RunContext(attempt, pools, EndlessLease()).invoke()  # type: ignore[arg-type]
 
     async def resume() -> BaseException | None:
         try:
@@ -107,5 +107,5 @@ def _attempt(handler: Handler[..., Any], key: RunKey, row: Mapping[str, Any]) ->
     run = run._replace(catchup=row.get("catchup", False), missed=row.get("missed", 0), has_steps=True)
     bare = copy.copy(handler)
     bare.hooks = []
-    delivered = DeliveredRun(None, Work(*key, 0), key, row["queue"], 0.0)
+    delivered = DeliveredRun(None, WorkItem(*key, 0), key, row["queue"], 0.0)
     return Attempt(delivered, run, bare, time.monotonic(), checkpoint=checkpoint, is_trial=True)

@@ -30,8 +30,8 @@ from rota.sched.base.weights import parse_queues
 from rota.sched.client import default
 from rota.sched.client.client import Client
 from rota.sched.handlers.handler import Handler
-from rota.sched.member.lifecycle import STOP_SIGNALS, end_after, end_at_once, hide_environment, tolerant
-from rota.sched.member.monitor import close_port
+from rota.sched.node.lifecycle import STOP_SIGNALS, end_after, end_at_once, hide_environment, tolerant
+from rota.sched.node.monitor import close_port
 from rota.sched.store.transaction import transaction
 from rota.workers.concurrency import event_loop
 from rota.workers.concurrency.forks import close_in_forks
@@ -187,7 +187,7 @@ class Bridge(Worker):
         self._spec, self._stop = spec, asyncio.Event()
         # Under `celery worker`, which has no `prepare`, the host may not have imported the app's schedules.
         apps = app.apps if spec.prepare else ()
-        self.schedules = ScheduleKeeper(self._store, self._end_link, apps, self._stats, is_of_host)
+        self.schedules = ScheduleKeeper(self._store, self._end_connection, apps, self._stats, is_of_host)
         self._isolated = _Elsewhere(spec.settings, spec.prepare, self.metrics)
         self._isolated.bridge = self
         self._pipeline: Pipeline | None = None
@@ -243,7 +243,7 @@ class Bridge(Worker):
 
     async def _kill_limited_orphans(self) -> None:
         """Kills the orphans that count against a `running` rule. Only the store knows the rules that operators have set."""
-        limits = await self._end_link.run(transaction(reads=True)(self._store.known_limits)())
+        limits = await self._end_connection.run(transaction(reads=True)(self._store.known_limits)())
         for number, limit in itertools.product(self._orphans.values(), limits.values()):
             run = (attempt := self._passed[number].attempt).run
             covered = limit.covers(attempt.delivered.queue, run.handler, run.tenant)
@@ -260,7 +260,7 @@ class Bridge(Worker):
             passed.attempt, attempt.started = attempt, passed.attempt.started
         else:
             asked = self._store.has_started(run.key, run.attempt) if run.returned or run.losses else None
-            started = asked is not None and await self._end_link.run(asked)
+            started = asked is not None and await self._end_connection.run(asked)
             if started and run.losses and (end := self._recent.pop((run.key, run.attempt), None)):
                 return end._replace(fence=run.fence)
             if self._retiring.is_set():
@@ -379,7 +379,7 @@ class Bridge(Worker):
     async def _note(self, batch: list[_Passed]) -> bool:
         starts = [(each.attempt.run.key, each.attempt.run.attempt) for each in batch]
         try:
-            await self._end_link.run(self._store.note_starts(starts))
+            await self._end_connection.run(self._store.note_starts(starts))
         except RotaError as error:
             log.warning("cannot record that %s runs have started: %s", len(batch), error)
             return False
@@ -391,10 +391,10 @@ class Bridge(Worker):
         """Says why this worker takes no tasks. Users who come from a plain broker do not expect to need a scheduler."""
         await asyncio.sleep(LOOK_SECONDS[0])
         while True:
-            listing = transaction(reads=True)(self._store.live_members)()
-            members = await tolerant(log, "cannot list the schedulers", self._end_link.run(listing))
+            listing = transaction(reads=True)(self._store.live_nodes)()
+            nodes = await tolerant(log, "cannot list the schedulers", self._end_connection.run(listing))
             works = any(each.attempt.started and not each.end for each in self._passed.values())
-            if members is not None and all(kind != "scheduler" for kind, *_ in members):
+            if nodes is not None and all(kind != "scheduler" for kind, *_ in nodes):
                 log.error("no Rota scheduler is running, so no task reaches this worker: start `rota scheduler`")
             elif not (works or self._retiring.is_set()) and time.monotonic() - self._active_at >= LOOK_SECONDS[1]:
                 await tolerant(log, "cannot look at the queues", self._say_why_idle())
@@ -404,7 +404,7 @@ class Bridge(Worker):
     async def _say_why_idle(self) -> None:
         causes = []
         for queue in self._queues:
-            if await self._end_link.run(self._store.queue_length(queue)):
+            if await self._end_connection.run(self._store.queue_length(queue)):
                 with suppress(NotFound):  # another worker has run it meanwhile
                     causes.append(await asyncio.to_thread(self._explain_first, queue))
         if why := next(filter(None, causes), None):

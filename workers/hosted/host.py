@@ -16,10 +16,10 @@ from typing import Any, NamedTuple
 from rota.sched.apps.several_apps import rows_of
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import RotaError
-from rota.sched.broker.work import Work
+from rota.sched.broker.work import WorkItem
 from rota.sched.client import default
 from rota.sched.model.inheritance import INHERITANCE
-from rota.sched.store.shared_links import PerProcess
+from rota.sched.store.shared_connections import PerProcess
 from rota.sched.store.transaction import Transaction, run_now
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
@@ -31,9 +31,9 @@ from rota.workers.execution.context import RunContext
 from rota.workers.hosted.line import Described, Order, Spec, decode, encode
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.handlers.handler import Handler
-lazy from rota.sched.member.settings import Settings
 lazy from rota.sched.model.attempts import End
 lazy from rota.sched.model.limits import Limit
+lazy from rota.sched.node.settings import Settings
 
 log = logging.getLogger(__name__)
 
@@ -132,7 +132,7 @@ class BridgeProcess:
 
 def attempt_of(order: Order, handler: Handler[..., Any]) -> Attempt:
     run = order.run
-    delivered = DeliveredRun(None, Work(*run.key, 0), run.key, order.queue, 0.0)
+    delivered = DeliveredRun(None, WorkItem(*run.key, 0), run.key, order.queue, 0.0)
     return Attempt(
         delivered, run, handler, time.monotonic(), checkpoint=run.checkpoint, unknown_after=order.unknown_after
     )

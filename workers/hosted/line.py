@@ -27,10 +27,10 @@ import struct
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-lazy from rota.sched.member.settings import Settings
 lazy from rota.sched.model.attempts import Begun
 lazy from rota.sched.model.limits import Limit
 lazy from rota.sched.model.names import HandlerRow
+lazy from rota.sched.node.settings import Settings
 
 _LENGTH = struct.Struct(">I")
 

@@ -1,6 +1,6 @@
 """Preserves the logs and stacks of attempts that run in a host's forked processes, in case such a process is killed.
 
-Each attempt writes its log to a *slot* in a file that the host shares with its forks (`workers/execution/last_words.py`).
+Each attempt writes its log to a *slot* in a file that the host shares with its forks (`workers/execution/crash_log.py`).
 """
 
 import faulthandler
@@ -12,7 +12,7 @@ from functools import cache
 from rota.workers.attempts.log_buffer import ReadLog
 from rota.workers.attempts.tracebacks import STACK
 from rota.workers.execution import log_capture
-from rota.workers.execution.last_words import ANSWER_SECONDS, LastWords
+from rota.workers.execution.crash_log import ANSWER_SECONDS, CrashLog
 lazy from rota.workers.attempts.attempt import Attempt
 
 SLOTS = 1024
@@ -21,14 +21,14 @@ SLOTS = 1024
 Further concurrent attempts lose their logs if they are killed. A slot takes memory only once it is used.
 """
 
-_files: list[LastWords] = []
+_files: list[CrashLog] = []
 _free = deque(range(SLOTS))
 
 
 def prepare(size: int) -> None:
     """Call this in the host, before it forks."""
     log_capture.keep(size)
-    _files[:] = _files or [LastWords(size, SLOTS)]
+    _files[:] = _files or [CrashLog(size, SLOTS)]
 
 
 def take_slot() -> int | None:

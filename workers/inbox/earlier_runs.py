@@ -14,12 +14,12 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from rota.sched.base.ids import RunKey
-from rota.sched.broker.work import Work
+from rota.sched.broker.work import WorkItem
 from rota.sched.model.urgent import priority_of
 from rota.workers.attempts.attempt import DeliveredRun
 from rota.workers.attempts.slots import BATCH
 lazy from rota.sched.model.attempts import Begins, Begun
-lazy from rota.sched.store.protocol import AsyncLink, Store
+lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 lazy from rota.workers.inbox.messages import FairQueue
 
 BACKLOG_SECONDS = 0.1
@@ -55,7 +55,7 @@ class EarlierRuns:
     """Replaces runs in a worker's batches by earlier runs of the same queue. These get at most half of the queue's starts."""
 
     store: Store
-    link: AsyncLink
+    connection: AsyncStoreConnection
     inbox: FairQueue
     handlers: Collection[str]
     _backlogs: dict[str, _Backlog] = field(default_factory=dict)
@@ -77,7 +77,7 @@ class EarlierRuns:
                 until = max(each.work.scheduled_for for each in own) if backlog.places else None
                 most = min(backlog.places or backlog.urgent_places, len(own))
                 ask = self.store.earlier_runs(queue, until, self.handlers, most, above=backlog.lowest)
-                found = await self.link.run(ask)
+                found = await self.connection.run(ask)
                 backlog.asked_at = now
                 self._may_ask_at = max(self._may_ask_at, now - SAVED_SECONDS) + (time.monotonic() - now) / SHARE
                 backlog.pause = min(2 * backlog.pause, PAUSES[1] * min(len(self._backlogs), 10))
@@ -85,7 +85,7 @@ class EarlierRuns:
                 plain = [each for each in own if each.key not in earlier]
                 new = [key for key in earlier if key not in batch][: len(plain)]
                 self.inbox.put_back(batch.pop(each.key) for each in plain[len(plain) - len(new) :])
-                batch |= {key: DeliveredRun(None, Work(*key, earlier[key]), key, queue, now) for key in new}
+                batch |= {key: DeliveredRun(None, WorkItem(*key, earlier[key]), key, queue, now) for key in new}
                 self._added.update(new)
 
     def _backlog(self, queue: str) -> _Backlog:

@@ -21,7 +21,7 @@ from rota.sched.broker.topology import JOBS, MAX_DELAY, delay_route, work_queue
 from rota.sched.broker.work import encode
 from rota.workers.inbox.weights import Strides
 lazy from rota.sched.broker.protocol import Consumer, Publisher
-lazy from rota.sched.member.stats import Stats
+lazy from rota.sched.node.stats import Stats
 lazy from rota.workers.attempts.attempt import Attempt, DeliveredRun
 
 log = logging.getLogger("rota.workers.pipeline")  # users configure this name

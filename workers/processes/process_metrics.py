@@ -23,9 +23,9 @@ from dataclasses import dataclass, field
 from typing import Any
 lazy from multiprocessing.connection import Connection
 
-from rota.sched.member import monitor
+from rota.sched.node import monitor
 lazy from prometheus_client import REGISTRY, Metric
-lazy from rota.sched.member.stats import Stats
+lazy from rota.sched.node.stats import Stats
 
 log = logging.getLogger("rota.workers.process_metrics")
 

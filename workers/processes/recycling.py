@@ -4,7 +4,7 @@ import resource
 import sys
 from pathlib import Path
 
-lazy from rota.sched.member.settings import Settings
+lazy from rota.sched.node.settings import Settings
 
 _STATM = Path("/proc/self/statm")
 

@@ -22,11 +22,11 @@ lazy from multiprocessing.connection import Connection
 
 from rota.sched.base.durations import rough_text
 from rota.sched.base.errors import RotaError
-from rota.sched.member import monitor
-from rota.sched.member.lifecycle import EXIT_SECONDS, STOP_SIGNALS, Backoff, die_with_parent
+from rota.sched.node import monitor
+from rota.sched.node.lifecycle import EXIT_SECONDS, STOP_SIGNALS, Backoff, die_with_parent
 from rota.workers.processes.locks import Locks
 from rota.workers.processes.process_metrics import ProcessMetrics
-lazy from rota.sched.member.settings import Settings
+lazy from rota.sched.node.settings import Settings
 
 log = logging.getLogger("rota.workers.family")  # users configure this name
 
@@ -58,7 +58,7 @@ class State:
 
 
 @dataclass(frozen=True)
-class ParentLink:
+class ParentPipe:
     """A worker process's side of the pipes to its parent.
 
     control: carries states to the parent, and the order to retire from it.
@@ -90,14 +90,14 @@ class _Process:
     def __init__(
         self,
         settings: Settings,
-        child: Callable[[Settings, ParentLink], int],
+        child: Callable[[Settings, ParentPipe], int],
         refuse: Connection,
         metrics: ProcessMetrics | None,
         locks: Locks,
     ) -> None:
         self._control, there = mp.Pipe()
         with there, metrics.add_child() if metrics else nullcontext() as reports:
-            args = replace(settings, processes=1), child, list(sys.path), refuse, ParentLink(there, reports, locks)
+            args = replace(settings, processes=1), child, list(sys.path), refuse, ParentPipe(there, reports, locks)
             self._process = mp.get_context("spawn").Process(target=_live, args=args)
             self._process.start()
         self.pid = self._process.pid
@@ -176,7 +176,7 @@ class _Starts:
             del self._deadlines[process]
 
 
-class _Place:
+class _Supervised:
     """One of the `--processes` positions. It restarts its process, after a pause that grows while processes end early.
 
     healthy: a process that has lived for this many seconds did not end early.
@@ -260,7 +260,7 @@ class _Place:
         self.successor, self._successor_due = None, time.monotonic() + self._backoff.pause()
 
 
-def run_children(settings: Settings, child: Callable[[Settings, ParentLink], int]) -> int:
+def run_children(settings: Settings, child: Callable[[Settings, ParentPipe], int]) -> int:
     """Runs `settings.processes` workers, and restarts or recycles them as needed. Returns the exit code.
 
     child: the function that each process calls. It has to be picklable.
@@ -283,9 +283,9 @@ class WorkerProcesses:
         has metrics, so that a sum over all ports counts nothing twice.
     """
 
-    def __init__(self, settings: Settings, child: Callable[[Settings, ParentLink], int], ports: int = 1) -> None:
+    def __init__(self, settings: Settings, child: Callable[[Settings, ParentPipe], int], ports: int = 1) -> None:
         self._settings, self._child = settings, child
-        self._places: list[_Place] = []
+        self._places: list[_Supervised] = []
         self._refusal: RotaError | None = None
         self.code = 0
         """The exit code."""
@@ -314,7 +314,7 @@ class WorkerProcesses:
         refusals, refuse = mp.Pipe(duplex=False)  # an exit code would not do: a handler can exit with any
         spawn = partial(_Process, settings, self._child, refuse, self.metrics, Locks.for_children())
         starts = _Starts()
-        places.extend(_Place(lambda: starts.watch(spawn()), settings.lease) for _ in range(settings.processes))
+        places.extend(_Supervised(lambda: starts.watch(spawn()), settings.lease) for _ in range(settings.processes))
         first = {place.process.pid for place in places}
         while not (self._refusal or stopping()):
             if refusals.poll(_TEND_SECONDS):
@@ -333,7 +333,7 @@ class WorkerProcesses:
         return self._refusal.exit_code if self._refusal else max(map(abs, codes), default=0)
 
 
-def _problems(places: list[_Place]) -> dict[str, str]:
+def _problems(places: list[_Supervised]) -> dict[str, str]:
     """Combines the health of the processes. The worker is live only if all are, and ready if any process that takes runs is."""
     found = {}
     for each in [each for place in places for each in place.living()]:
@@ -362,10 +362,10 @@ def _drain(children: list[_Process], seconds: float) -> None:
 
 def _live(
     settings: Settings,
-    child: Callable[[Settings, ParentLink], int],
+    child: Callable[[Settings, ParentPipe], int],
     path: list[str],
     refuse: Connection,
-    parent: ParentLink,
+    parent: ParentPipe,
 ) -> None:
     sys.path[:] = path
     begin_as_child()

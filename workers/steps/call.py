@@ -8,7 +8,7 @@ from typing import Any, Protocol
 
 lazy from rota.sched.model.policy import Retry
 lazy from rota.sched.model.steps import Step
-lazy from rota.sched.store.transaction import Work
+lazy from rota.sched.store.transaction import SyncOrAsync
 lazy from rota.workers.attempts.attempt import Halt
 lazy from rota.workers.steps.step_failures import Failure
 
@@ -16,16 +16,16 @@ lazy from rota.workers.steps.step_failures import Failure
 class Order(Protocol):
     """Decides when the calls of an attempt begin, commit and return."""
 
-    def replay(self, call: Call) -> Work[None]:
+    def replay(self, call: Call) -> SyncOrAsync[None]:
         """Waits until the handler may get a stored outcome. For a stored cancel, it waits until the handler cancels again."""
 
-    def perform[T](self, call: Call, work: Work[T]) -> Work[T]:
+    def perform[T](self, call: Call, work: SyncOrAsync[T]) -> SyncOrAsync[T]:
         """Runs the work of a call without an outcome, unless the resume has left its stored path."""
 
-    def take_turn(self, call: Call, *, locks: bool = False) -> Work[None]:
+    def take_turn(self, call: Call, *, locks: bool = False) -> SyncOrAsync[None]:
         """Waits until a call may store its outcome, and sets its turn. `locks`: it has a transaction open."""
 
-    def park(self, call: Call, why: Step | Halt, seconds: float) -> Work[None]:
+    def park(self, call: Call, why: Step | Halt, seconds: float) -> SyncOrAsync[None]:
         """Gives up the turn. Returns when the call should try again, after `seconds` at the latest, unless the run sleeps."""
 
 

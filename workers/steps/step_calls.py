@@ -36,7 +36,7 @@ from rota.workers.attempts.judge_attempt import DETAILS, WITHOUT_RESULT, call_ag
 from rota.workers.steps import stop_children
 from rota.workers.steps.step_functions import misfit
 from rota.workers.steps.step_waits import deadline, length_of
-lazy from rota.sched.store.transaction import Work
+lazy from rota.sched.store.transaction import SyncOrAsync
 lazy from rota.workers.steps.call import Call
 lazy from rota.workers.steps.steps import Steps
 
@@ -54,7 +54,7 @@ class LostResultError(ResultLost, NoRetry):
 LostResultError.__name__ = ResultLost.__name__  # the name that users know
 
 
-def call_one(steps: Steps, call: Call, item: Any, when: Any, options: dict[str, Any], **how: Any) -> Work[Any]:
+def call_one(steps: Steps, call: Call, item: Any, when: Any, options: dict[str, Any], **how: Any) -> SyncOrAsync[Any]:
     (result,) = yield from call_all(steps, call, [item if when is None else (item, when)], options, single=True, **how)
     return result
 
@@ -68,7 +68,7 @@ def call_all(  # noqa: PLR0913 - as `ctx.call_all`
     every: bool,
     inheriting: Callable[..., Any],
     single: bool = False,
-) -> Work[list[Any]]:
+) -> SyncOrAsync[list[Any]]:
     """inheriting: calls a function so that its new jobs inherit from the run."""
     name, timeout = call.name, options.pop("timeout", None)
     call.signals, call.children = [], True
@@ -82,7 +82,7 @@ def call_all(  # noqa: PLR0913 - as `ctx.call_all`
 
     call.fits = lambda row: _places(name, row, children, prints, len(json.loads(str(row.fingerprints))))
 
-    def outcome(call: Call) -> Work[Step]:
+    def outcome(call: Call) -> SyncOrAsync[Step]:
         if call.stored and call.stored.call_id:
             return call.stored
         if call.stored:
@@ -143,7 +143,7 @@ def _as_submission(member: Any) -> Any:
     return Submission(call, *when) if isinstance(call, HandlerCall) else member
 
 
-def _resolved(steps: Steps, call: Call, children: Sequence[Submission]) -> Work[list[Submission]]:
+def _resolved(steps: Steps, call: Call, children: Sequence[Submission]) -> SyncOrAsync[list[Submission]]:
     """Finds the handlers that are given only by name."""
     names = sorted({each.call.handler for each in children if each.call.queue is None and each.call.app is None})
     known = (yield from steps.ask(call, steps.pools.store.handlers(names))) if names else {}
@@ -171,7 +171,7 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
     prints: Sequence[int],
     request: Callable[..., Calls],
     length: float | None,
-) -> Work[Step]:
+) -> SyncOrAsync[Step]:
     """Returns the result of a call once its children have ended. Raises Suspend if the run goes to sleep before."""
     attempt, store, ends = steps.attempt, steps.store, math.inf
     row = steps.row_of(call)._replace(fingerprints=json.dumps(prints))
@@ -216,7 +216,7 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
         yield from call.order.park(call, done.row, ends - time.monotonic())
 
 
-def _begin_together(steps: Steps, call: Call, calls: Calls) -> Work[None]:
+def _begin_together(steps: Steps, call: Call, calls: Calls) -> SyncOrAsync[None]:
     """Lets the first of the gathered calls that gets its turn begin the others, too. A refusal leaves each to itself."""
     steps.beginning[call] = calls
     try:
@@ -256,7 +256,7 @@ def _places(name: str, row: Step, children: Sequence[Submission], prints: Sequen
     return found
 
 
-def _raise(steps: Steps, call: Call, error: ChildFailed) -> Work[None]:
+def _raise(steps: Steps, call: Call, error: ChildFailed) -> SyncOrAsync[None]:
     assert call.row is not None
     call.attempts, row = 1, call.row._replace(error=summary_of(error), attempts=1)
     _, (call.row,) = yield from steps.keep(call, steps.keeping([row]))

@@ -25,8 +25,7 @@ from rota.sched.handlers.exceptions import Cancel, NoRetry, Snooze, Suspend, Unk
 from rota.sched.handlers.signature import result_conversion
 from rota.sched.model.attempts import End, Standing
 from rota.sched.model.steps import VALUE_LIMIT
-from rota.sched.store.transaction import Steps as Statements
-from rota.sched.store.transaction import Transaction, Work, run_now
+from rota.sched.store.transaction import Queries, SyncOrAsync, Transaction, run_now
 from rota.workers.attempts.attempt import Attempt, Commit, Halt
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.commits.ended_blocks import note_dropped
@@ -102,7 +101,13 @@ class StepAttempt:
     )
 
     def __init__(self, steps: Steps, call: Call, checkpoint: str | None) -> None:
-        self.whole, self.pools, self.steps, self.call, self.step = steps.attempt, steps.pools, steps, call, call.name
+        self.whole, self.pools, self.steps, self.call, self.step = (
+            steps.attempt,
+            steps.pools,
+            steps,
+            call,
+            call.name,
+        )
         self.pending, self.checkpoint = NOTHING, checkpoint
         self.commit: Commit = "none"
         self.in_doubt = self.awaited = False
@@ -125,12 +130,12 @@ class StepAttempt:
         """The request that stores the step's checkpoint. Its answer is like that of `Store.settle`."""
         keep = self.steps.keeping([self.steps.row_of(self.call)._replace(checkpoint=text)])
 
-        def statements() -> Statements[dict[RunKey, Standing]]:
-            return {} if (yield from keep.steps()) else {self.run.key: Standing(None)}
+        def statements() -> Queries[dict[RunKey, Standing]]:
+            return {} if (yield from keep.queries()) else {self.run.key: Standing(None)}
 
-        return keep.with_steps(statements)
+        return keep.with_queries(statements)
 
-    def perform(self, function: Function) -> Work[str]:
+    def perform(self, function: Function) -> SyncOrAsync[str]:
         """Calls the function and commits. Returns the result as JSON text, or nothing if the store already had one.
 
         In an async handler, a sync function runs in a thread, and so does the commit of a transaction that it has opened.
@@ -139,12 +144,12 @@ class StepAttempt:
         work, span = self._in_step(function), self.whole.span
         return self._traced(work) if span and span.is_recording() else work
 
-    def _traced(self, work: Work[str]) -> Work[str]:
+    def _traced(self, work: SyncOrAsync[str]) -> SyncOrAsync[str]:
         names = {"rota.run": str(self.run.key), "rota.step.attempt": self.call.attempts + 1}
         with tracing.step_span(self.span, self.step, names, (Snooze, Cancel, Suspend, asyncio.CancelledError)):
             return (yield from work)
 
-    def _in_step(self, function: Function) -> Work[str]:
+    def _in_step(self, function: Function) -> SyncOrAsync[str]:
         invoke, before = partial(function.function, *function.args, **function.kwargs), IN_STEP.set(self)
         began, awaited = time.monotonic(), self.call.awaited
         try:
@@ -167,7 +172,7 @@ class StepAttempt:
 
     def _perform(
         self, function: Function, invoke: Callable[[], Any], began: float, *, in_thread: bool = False
-    ) -> Work[Any]:
+    ) -> SyncOrAsync[Any]:
         self.thread = threading.get_ident()
         try:
             try:
@@ -234,7 +239,7 @@ class StepAttempt:
             self._refuse(f"the result of step {self.step!r} cannot be stored: {error}", error)
             raise
 
-    def _commit(self, end: End) -> Work[bool]:
+    def _commit(self, end: End) -> SyncOrAsync[bool]:
         """Commits the step. Returns False if the store already had it.
 
         If the commit gets no answer, the attempt is marked `in_doubt`, and can store nothing more. Only the next

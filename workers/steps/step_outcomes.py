@@ -17,7 +17,7 @@ from rota.workers.attempts.judge_attempt import describe, verdict_in
 from rota.workers.steps import log
 from rota.workers.steps.step_failures import Failure, is_passing
 from rota.workers.steps.stored_errors import Packer, rebuilt
-lazy from rota.sched.store.transaction import Transaction, Work
+lazy from rota.sched.store.transaction import SyncOrAsync, Transaction
 lazy from rota.workers.steps.call import Call
 lazy from rota.workers.steps.step_state import StepState
 
@@ -51,7 +51,7 @@ class Outcomes:
             self._fired.append((self._steps.note(turn)._replace(turn=turn), []))
         self._fired[-1][1].append(key)
 
-    def fail(self, call: Call, error: BaseException, step: FailedStep, row: Step) -> Work[BaseException]:
+    def fail(self, call: Call, error: BaseException, step: FailedStep, row: Step) -> SyncOrAsync[BaseException]:
         """Gives the error of a call its turn, and returns it. `row` stores it if the handler goes on."""
         data = {"error": Packer().error(error), "trace": json.loads(describe(0, error))["traceback"]}
         yield from call.order.take_turn(call)
@@ -69,7 +69,7 @@ class Outcomes:
             steps.journal.rows.pop(call.name, None)  # a wait begins anew if the handler calls it again
             self._failures.add(Failure(error, FailedStep(call.name), row, data, waits, call.children))
 
-    def take_back(self, call: Call) -> Work[None]:
+    def take_back(self, call: Call) -> SyncOrAsync[None]:
         """Frees the signal that a wait has taken, if the wait was cancelled before the handler got it."""
         steps = self._steps
         if call.has_turn and not (call.failure or call.left or steps.attempt.lost) and call.signals is None:
@@ -80,7 +80,7 @@ class Outcomes:
                 if taken and taken[0].signal_name:
                     yield from steps.keep(call, steps.keeping(cancelled=[call.name]))
 
-    def go_on(self, call: Call) -> Work[None]:
+    def go_on(self, call: Call) -> SyncOrAsync[None]:
         """Stores all that the handler has got so far, because it goes on with a call."""
         self._take()
         self._then = call.name
@@ -112,7 +112,7 @@ class Outcomes:
         self._taken += pending
         self._taken_timers += (row._replace(result=json.dumps({"fired": keys})) for row, keys in fired)
 
-    def _store_alone(self, call: Call) -> Work[None]:
+    def _store_alone(self, call: Call) -> SyncOrAsync[None]:
         """Calls that begin together share one request."""
         if call.order is not self._steps.tasks or not call.awaited:
             return (yield from self._store(call))
@@ -123,7 +123,7 @@ class Outcomes:
         finally:
             self._lock.release()
 
-    def _store(self, call: Call) -> Work[None]:
+    def _store(self, call: Call) -> SyncOrAsync[None]:
         steps, failures, timers, notes = self._steps, [*self._taken], [*self._taken_timers], [*self.notes]
         if not (failures or timers or notes):
             return

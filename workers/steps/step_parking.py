@@ -18,7 +18,7 @@ from rota.sched.model.attempts import entry
 from rota.sched.model.steps import BY_NAME, Step, leaving_out
 from rota.workers.attempts.attempt import Halt
 from rota.workers.attempts.judge_attempt import sleep
-lazy from rota.sched.store.transaction import Work
+lazy from rota.sched.store.transaction import SyncOrAsync
 lazy from rota.workers.concurrency.run_queue import Timer
 lazy from rota.workers.steps.call import Call
 lazy from rota.workers.steps.step_outcomes import Outcomes
@@ -95,7 +95,7 @@ class Parking:
             journal.met |= journal.reached.keys()
             self._outcomes.notes.append(leaving_out(BY_NAME, journal.by_name, met=sorted(journal.met)))
 
-    def prepare(self, call: Call, timers: Sequence[Timer] = ()) -> Work[None]:
+    def prepare(self, call: Call, timers: Sequence[Timer] = ()) -> SyncOrAsync[None]:
         """Stores the pending outcomes, and the deadlines of timers and backoffs."""
         steps = self._steps
         self._retry_unread()

@@ -16,15 +16,15 @@ from rota.sched.store.common.steps import stored_steps
 from rota.workers.attempts.attempt import FailedStep, Halt
 from rota.workers.attempts.judge_attempt import judge, summary_of, unsure, verdict_in
 from rota.workers.steps.step_functions import Function, StepAttempt, conversion_of
-lazy from rota.sched.store.transaction import Work
+lazy from rota.sched.store.transaction import SyncOrAsync
 lazy from rota.workers.steps.call import Call
 lazy from rota.workers.steps.steps import Steps
 
 
 def step(
     steps: Steps, call: Call, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]
-) -> Work[Any]:
-    def result(call: Call) -> Work[Any]:
+) -> SyncOrAsync[Any]:
+    def result(call: Call) -> SyncOrAsync[Any]:
         if not callable(function):
             raise UsageError(
                 f"step {call.name!r} got {quoted(function)}: give the function, and its arguments after it"
@@ -38,7 +38,7 @@ def step(
     return steps.visit(call, result)
 
 
-def _perform(steps: Steps, call: Call, function: Function) -> Work[str]:
+def _perform(steps: Steps, call: Call, function: Function) -> SyncOrAsync[str]:
     """Returns the result as JSON text."""
     attempt, unfinished = steps.attempt, steps.failures.unfinished
     if call.occurrence > 1 and (text := (yield from _stored(steps, call))):  # a cancel came during its commit
@@ -70,12 +70,12 @@ def _perform(steps: Steps, call: Call, function: Function) -> Work[str]:
         steps.refuse_if_late()
 
 
-def _stored(steps: Steps, call: Call) -> Work[str]:
+def _stored(steps: Steps, call: Call) -> SyncOrAsync[str]:
     found = yield from steps.ask(call, stored_steps(steps.store, steps.attempt.run.key, call.name))
     return str(found[0].result) if found else ""
 
 
-def _continue_attempts(steps: Steps, call: Call) -> Work[None]:
+def _continue_attempts(steps: Steps, call: Call) -> SyncOrAsync[None]:
     """Takes over the failures of a call from earlier attempts of the run, and the rest of its backoff.
 
     In the first attempt after a redrive or a sleep, a step gets all its attempts again.
@@ -93,7 +93,7 @@ def _continue_attempts(steps: Steps, call: Call) -> Work[None]:
             yield from call.order.park(call, row, seconds_between(now, row.until))
 
 
-def _failed(steps: Steps, call: Call, own: StepAttempt, error: BaseException) -> Work[Halt]:
+def _failed(steps: Steps, call: Call, own: StepAttempt, error: BaseException) -> SyncOrAsync[Halt]:
     """Returns the backoff before the step's own retry. Otherwise raises the error, once it is the handler's turn to see it."""
     attempt, cause = steps.attempt, verdict_in(error)
     attempt.in_doubt |= own.in_doubt

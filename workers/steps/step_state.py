@@ -17,7 +17,7 @@ from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.exceptions import Cancel, NoRetry, UnknownArgument
 from rota.sched.model.steps import MOST_STEPS, RUN_LIMIT, Step, call_name, timer_name
 from rota.sched.store.common.steps import has_newer_worker, keep_calls, stored_steps
-from rota.sched.store.transaction import Transaction, Work, run_awaited
+from rota.sched.store.transaction import SyncOrAsync, Transaction, run_awaited
 from rota.workers.attempts.attempt import Attempt, FailedStep, Halt
 from rota.workers.attempts.judge_attempt import judge, off_path, summary_of
 from rota.workers.commits.step_commits import StepCommits
@@ -25,8 +25,8 @@ from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
 from rota.workers.concurrency.outlasting import outlasting
 from rota.workers.steps.journal import Journal, Missed
 from rota.workers.steps.step_failures import Failures, is_passing
-lazy from rota.sched.member.heartbeat import Trust
 lazy from rota.sched.model.attempts import End
+lazy from rota.sched.node.heartbeat import Lease
 lazy from rota.sched.store.common.children import Calls
 lazy from rota.workers.commits.connection_pools import Pools
 lazy from rota.workers.steps.call import Call
@@ -41,7 +41,7 @@ _SURE_SECONDS = 1.0
 
 
 class StepState:
-    """The counters, calls and requests of an attempt's steps. Generators (`Work`) serve both sync and async handlers.
+    """The counters, calls and requests of an attempt's steps. Generators (`SyncOrAsync`) serve both sync and async handlers.
 
     deadline: the attempt's timeout, on the monotonic clock.
     thread: the thread that has called the handler.
@@ -49,7 +49,7 @@ class StepState:
 
     progress: str | None = None
     """The handler's latest report, which a sleeping run keeps showing."""
-    trust: Trust | None = None
+    lease: Lease | None = None
     """The worker's lease, unless another process watches it."""
     tasks: Any = None
     """The `TaskOrder` of an async handler."""
@@ -82,7 +82,7 @@ class StepState:
         """When a step was last stored, and when a call has last begun or returned."""
         attempt.steps = self
 
-    def read(self, call: Call) -> Work[None]:
+    def read(self, call: Call) -> SyncOrAsync[None]:
         """Reads the rows of earlier attempts, once."""
         if self.is_read:
             return
@@ -137,7 +137,7 @@ class StepState:
             self._deferral = off_path(missed.name, str(refusal), UnknownArgument, stopped=True)
         return self.refuse(refusal)
 
-    def defer_stop(self, *, awaited: bool) -> Work[None]:
+    def defer_stop(self, *, awaited: bool) -> SyncOrAsync[None]:
         """Leaves a stopped run to a newer worker, if there is one. During a deploy, the missed call may be of newer code."""
         attempt = self.attempt
         if self._deferral and not attempt.lost:
@@ -209,19 +209,19 @@ class StepState:
     def keeping(self, rows: Sequence[Step] = (), **how: Any) -> Transaction[tuple[str, list[Step]] | None]:
         return keep_calls(self.store, self.attempt.run.key, self.attempt.run.fence, rows, renews=self.renews, **how)
 
-    def ask(self, call: Call, request: Transaction[Any]) -> Work[Any]:
+    def ask(self, call: Call, request: Transaction[Any]) -> SyncOrAsync[Any]:
         if (answer := (yield from self.pools.request(self.attempt, request, awaited=call.awaited))) is None:
             raise superseded(self.attempt)
         return answer
 
-    def keep(self, call: Call, request: Transaction[Any]) -> Work[Any]:
+    def keep(self, call: Call, request: Transaction[Any]) -> SyncOrAsync[Any]:
         return self.to_the_end(call, self.ask(call, request))
 
-    def to_the_end(self, call: Call, work: Work[Any]) -> Work[Any]:
+    def to_the_end(self, call: Call, work: SyncOrAsync[Any]) -> SyncOrAsync[Any]:
         """Runs work that a cancel must not cut off, because the store may do it anyway."""
         return (yield outlasting(run_awaited(work))) if call.awaited else (yield from work)
 
-    def check_lease(self, call: Call) -> Work[None]:
+    def check_lease(self, call: Call) -> SyncOrAsync[None]:
         """Asks the store before a step if the lease may have run out. Another attempt may have taken another path meanwhile."""
-        if not (self.trust.valid if self.trust else time.monotonic() < self.stored_at + _SURE_SECONDS):
+        if not (self.lease.valid if self.lease else time.monotonic() < self.stored_at + _SURE_SECONDS):
             yield from self.ask(call, self.keeping())

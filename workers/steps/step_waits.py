@@ -18,11 +18,11 @@ from rota.workers.attempts.judge_attempt import DETAILS, wait_again
 from rota.workers.steps.call import Call
 lazy from rota.sched.model.approvals import Asking, Request
 lazy from rota.sched.model.policy import Duration
-lazy from rota.sched.store.transaction import Work
+lazy from rota.sched.store.transaction import SyncOrAsync
 lazy from rota.workers.steps.steps import Steps
 
 
-def sleep(steps: Steps, call: Call, duration: Duration) -> Work[None]:
+def sleep(steps: Steps, call: Call, duration: Duration) -> SyncOrAsync[None]:
     call.signals = []
     yield from steps.visit(call, partial(_wait, steps, duration, f"the duration of sleep {call.name!r}"))
 
@@ -37,7 +37,7 @@ def wait_for(  # noqa: PLR0913, PLR0917 - as `ctx.wait_for`
     *,
     awaited: bool,
     asking: Asking | None = None,
-) -> Work[Any]:
+) -> SyncOrAsync[Any]:
     several = isinstance(signal, list | tuple)
     try:
         names = [check_name(each, "the name of a signal") for each in (signal if several else [signal])]
@@ -66,7 +66,7 @@ def wait_for(  # noqa: PLR0913, PLR0917 - as `ctx.wait_for`
     return default
 
 
-def _wait(steps: Steps, length: Any, what: str, call: Call, asking: Asking | None = None) -> Work[Step]:
+def _wait(steps: Steps, length: Any, what: str, call: Call, asking: Asking | None = None) -> SyncOrAsync[Step]:
     """Returns a wait once it has ended. Raises Suspend if the run goes to sleep before."""
     if call.stored and call.stored.call_id:
         raise NoRetry(f"step {call.name!r} is stored as a call of children: give the wait another name")

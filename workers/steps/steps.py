@@ -11,7 +11,7 @@ from rota.sched.base.imported import imported
 from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Suspend
 from rota.sched.model.steps import CHECKPOINTED, check_name, leaving_out
-from rota.sched.store.transaction import Transaction, Work, run_awaited, run_now, transaction
+from rota.sched.store.transaction import SyncOrAsync, Transaction, run_awaited, run_now, transaction
 from rota.workers.attempts.attempt import Attempt, FailedStep, Halt
 from rota.workers.attempts.judge_attempt import describe, judge, verdict_in
 from rota.workers.commits.transaction import TURN, refuse_if_over
@@ -55,7 +55,7 @@ class Steps(StepState):
         self._is_further = False
         """Whether this attempt has made a call that had no outcome."""
 
-    def visit[T](self, call: Call, result: Callable[[Call], Work[T]]) -> Work[T]:
+    def visit[T](self, call: Call, result: Callable[[Call], SyncOrAsync[T]]) -> SyncOrAsync[T]:
         """Returns the `result` of a call, or raises its error."""
         try:
             self._enter(call)
@@ -113,7 +113,7 @@ class Steps(StepState):
             return f"{why}: remove it, and use rota.contrib.django.atomic() inside the step's function"
         return ACTED if attempt.acted else None
 
-    def _find(self, call: Call) -> Work[None]:
+    def _find(self, call: Call) -> SyncOrAsync[None]:
         """Reserves the name of a call, and finds its stored rows."""
         if not self.is_read:
             yield from self.read(call)
@@ -133,7 +133,7 @@ class Steps(StepState):
             kind = "a wait or a call" if call.signals is None else "the result of a function"
             raise NoRetry(f"step {call.name!r} is stored as {kind}: give the new step another name")
 
-    def _begin[T](self, call: Call, result: Callable[[Call], Work[T]]) -> Work[T]:
+    def _begin[T](self, call: Call, result: Callable[[Call], SyncOrAsync[T]]) -> SyncOrAsync[T]:
         """The work of a call that has no outcome yet. With it, the handler goes on after all that it has got."""
         self.refuse_if_late()
         if self.attempt.is_trial:
@@ -220,14 +220,14 @@ class Steps(StepState):
         if missed := self.journal.missed:
             raise self.stop(missed, Call(what, handled_error()))
 
-    def before_checkpoint(self, *, awaited: bool = False) -> Work[None]:
+    def before_checkpoint(self, *, awaited: bool = False) -> SyncOrAsync[None]:
         """Comes before the handler's checkpoint, after which a resume may leave out the calls so far."""
         yield from self.read(call := Call(OUTSIDE, awaited=awaited))
         with TURN:
             owed = next(iter(self.journal.owed.values()), None)
         yield from self._note_checkpoint(call, owed.number - 1 if owed else self.number)
 
-    def _note_checkpoint(self, call: Call, up_to: int) -> Work[None]:
+    def _note_checkpoint(self, call: Call, up_to: int) -> SyncOrAsync[None]:
         journal = self.journal
         if (up_to > journal.checkpointed or CHECKPOINTED not in journal.rows) and not self.attempt.is_trial:
             note = leaving_out(CHECKPOINTED, max(up_to, journal.checkpointed))
@@ -268,7 +268,7 @@ class Steps(StepState):
     def read_now(self) -> None:
         self._now(self.read(Call(OUTSIDE)))
 
-    def _now(self, work: Work[Any]) -> None:
+    def _now(self, work: SyncOrAsync[Any]) -> None:
         try:
             run_now(work)
         except RotaError as error:
@@ -284,7 +284,7 @@ class Steps(StepState):
                 raise self.refuse(error) from None
         self.tasks = TaskOrder(self, self.parking, self.outcomes, queue) if queue else None
 
-    def _notice_hand_over(self, call: Call) -> Work[None]:
+    def _notice_hand_over(self, call: Call) -> SyncOrAsync[None]:
         """Warns if the job has replaced itself, because a crash would now cancel the rest of its steps."""
         job, successors = self.attempt.run.key.job_id, self.successors
         if len(self.calls) == 1:

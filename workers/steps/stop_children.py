@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from rota.sched.model.attempts import entry
 from rota.sched.model.edits import Cancel
 from rota.sched.store.common.needs.graph import left_of
-from rota.sched.store.transaction import Steps as Statements
-from rota.sched.store.transaction import Work, transaction
+from rota.sched.store.transaction import Queries as Statements
+from rota.sched.store.transaction import SyncOrAsync, transaction
 from rota.workers.attempts.attempt import Halt
 lazy from rota.sched.store.protocol import Store
 lazy from rota.workers.steps.call import Call
@@ -18,14 +18,14 @@ TOGETHER = 100
 """The most children that one transaction cancels."""
 
 
-def of_cancelled_calls(steps: StepState, call: Call) -> Work[None]:
+def of_cancelled_calls(steps: StepState, call: Call) -> SyncOrAsync[None]:
     """Lets a new call wait until the children of the cancelled calls have stopped."""
     for call_id, name in steps.cancelled_calls.copy().items():
         yield from stop(steps, call, call_id, f"its call {name!r} was cancelled")
         steps.cancelled_calls.pop(call_id, None)
 
 
-def stop(steps: StepState, call: Call, call_id: str, why: str) -> Work[None]:
+def stop(steps: StepState, call: Call, call_id: str, why: str) -> SyncOrAsync[None]:
     """Cancels the jobs that exist only for a call. Waits for those that are running, because they may yet succeed."""
     store: Store = steps.store
     change, ended = Cancel(f"job {steps.attempt.run.key.job_id}", why, running=True), set[str]()
@@ -46,7 +46,7 @@ def stop(steps: StepState, call: Call, call_id: str, why: str) -> Work[None]:
             yield from snooze(steps, call, f"{why}, and job {left} has not stopped yet", STOP_SECONDS)
 
 
-def snooze(steps: StepState, call: Call, why: str, seconds: float) -> Work[None]:
+def snooze(steps: StepState, call: Call, why: str, seconds: float) -> SyncOrAsync[None]:
     """Parks a call whose sleep would end at once, because its children have ended or its timeout has passed."""
     note = entry(steps.attempt.run.attempt, "Snooze", why, call=call.name)
     return call.order.park(call, Halt(steps.attempt.end("snooze", error=note, seconds=seconds)), seconds)

@@ -13,7 +13,7 @@ from contextvars import Context, copy_context
 from typing import Any
 
 from rota.sched.handlers.exceptions import Suspend
-from rota.sched.store.transaction import Work, run_awaited
+from rota.sched.store.transaction import SyncOrAsync, run_awaited
 from rota.workers.attempts.attempt import Halt
 from rota.workers.concurrency.forks import running_loop
 from rota.workers.concurrency.run_queue import QUEUE, RunQueue, Timer
@@ -52,7 +52,7 @@ class TaskOrder:
         self.parking, self.outcomes = parking, outcomes
         self.steps, self.queue, self._loop, self._outside = steps, queue, queue.loop, _outside()
         self.open: dict[Call, asyncio.Future[tuple[Any, BaseException | None]]] = {}
-        self.unbegun: dict[Call, tuple[Work[Any], Context]] = {}
+        self.unbegun: dict[Call, tuple[SyncOrAsync[Any], Context]] = {}
         self._works: dict[Call, asyncio.Task[Any]] = {}
         self.running: dict[Call, asyncio.Task[Any]] = {}
         self._results: dict[Call, tuple[Any, BaseException | None]] = {}
@@ -74,20 +74,20 @@ class TaskOrder:
 
     # The side of the calls.
 
-    def replay(self, call: Call) -> Work[None]:
+    def replay(self, call: Call) -> SyncOrAsync[None]:
         queue, cancels = self.queue, call.task.cancelling()
         rests = call.task is queue.main and queue.clock and not (queue.callbacks or self._works or cancels)
         if not (rests and self._replay.is_next(call)):  # or else nothing could come in between
             self._replay.add(call)
             yield from self._await(call)
 
-    def perform[T](self, call: Call, work: Work[T]) -> Work[T]:
+    def perform[T](self, call: Call, work: SyncOrAsync[T]) -> SyncOrAsync[T]:
         self.unbegun[call] = work, _outside()
         if call.signals is not None:
             self._waits.open[call] = None
         return self._await(call)
 
-    def _await(self, call: Call) -> Work[Any]:
+    def _await(self, call: Call) -> SyncOrAsync[Any]:
         if self.queue.order is None:  # the handler was cancelled just now
             call.left = True
             raise asyncio.CancelledError
@@ -125,7 +125,7 @@ class TaskOrder:
         self.running.pop(call, None)
         await run_awaited(self.outcomes.take_back(call))
 
-    def take_turn(self, call: Call, *, locks: bool = False) -> Work[None]:
+    def take_turn(self, call: Call, *, locks: bool = False) -> SyncOrAsync[None]:
         if call.has_turn:
             return
         if running_loop() is self._loop:
@@ -137,7 +137,7 @@ class TaskOrder:
         (self._blocks if locks else self._asking).append(call)
         await self._gate(call)
 
-    def park(self, call: Call, why: Step | Halt, seconds: float) -> Work[None]:
+    def park(self, call: Call, why: Step | Halt, seconds: float) -> SyncOrAsync[None]:
         if not call.cancelled:
             self._leave_line(call)
             self.parking.add(call, why, seconds)
@@ -230,7 +230,7 @@ class TaskOrder:
             self._loop.call_soon(self.wake, context=self._outside)
         return bool(calls)
 
-    async def _work(self, call: Call, work: Work[Any]) -> None:
+    async def _work(self, call: Call, work: SyncOrAsync[Any]) -> None:
         result: tuple[Any, BaseException | None]
         try:
             result = await run_awaited(work), None

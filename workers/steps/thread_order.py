@@ -15,7 +15,7 @@ from rota.workers.concurrency.forks import running_loop
 from rota.workers.concurrency.left_work import pool_works
 from rota.workers.steps import step_parking
 from rota.workers.steps.journal import CANCELLED, Missed
-lazy from rota.sched.store.transaction import Work
+lazy from rota.sched.store.transaction import SyncOrAsync
 lazy from rota.workers.attempts.attempt import Halt
 lazy from rota.workers.steps.call import Call
 lazy from rota.workers.steps.step_outcomes import Outcomes
@@ -49,7 +49,7 @@ class ThreadOrder:
                 "make the handler `async def`, and await ctx.await_for, ctx.asleep or ctx.acall in its tasks"
             )
 
-    def replay(self, call: Call) -> Work[None]:
+    def replay(self, call: Call) -> SyncOrAsync[None]:
         steps, row = self._steps, call.outcome
         assert row is not None
         if row.is_cancelled:
@@ -60,7 +60,7 @@ class ThreadOrder:
             steps.journal.ahead.pop(row.step_name, None)
             steps.journal.seen = max(steps.journal.seen, row.seen_at)
 
-    def perform[T](self, call: Call, work: Work[T]) -> Work[T]:
+    def perform[T](self, call: Call, work: SyncOrAsync[T]) -> SyncOrAsync[T]:
         steps, journal = self._steps, self._steps.journal
         while (missed := journal.missed) and not self._goes_by_name(call):
             may_work = self._may_work(call) or self.in_thread(call)
@@ -88,12 +88,12 @@ class ThreadOrder:
             return self.in_thread(call)
         return bool(self._steps.attempt.work) if self._steps.tasks else len(asyncio.all_tasks()) > 1
 
-    def take_turn(self, call: Call, *, locks: bool = False) -> Work[None]:  # noqa: ARG002 - no commit waits for another here
+    def take_turn(self, call: Call, *, locks: bool = False) -> SyncOrAsync[None]:  # noqa: ARG002 - no commit waits for another here
         with TURN:
             self._steps.give_turn(call)
         yield from ()
 
-    def park(self, call: Call, why: Step | Halt, seconds: float) -> Work[None]:
+    def park(self, call: Call, why: Step | Halt, seconds: float) -> SyncOrAsync[None]:
         steps, parking, thread = self._steps, self._parking, threading.get_ident()
         polls = isinstance(why, Step) and call.signals is not None
         until = time.monotonic() + (min(seconds, parking.poll_seconds()) if polls else seconds)

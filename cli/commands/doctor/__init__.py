@@ -1,6 +1,6 @@
-"""`rota doctor` checks the store, the members, and the clocks and time zone rules of their hosts.
+"""`rota doctor` checks the store, the nodes, and the clocks and time zone rules of their hosts.
 
-A *member* is a scheduler or worker process. `broker.py` checks the broker.
+A *node* is a scheduler or worker process. `broker.py` checks the broker.
 """
 
 import asyncio
@@ -24,8 +24,8 @@ lazy from rota.sched.apps.load_app import call_adapter
 lazy from rota.sched.base.version import __version__
 lazy from rota.sched.broker.choice import STORE as STORE_BROKER
 lazy from rota.sched.client.explain.reasons import why_paused
-lazy from rota.sched.member.heartbeat import clock_offset
-lazy from rota.sched.member.settings import Settings
+lazy from rota.sched.node.heartbeat import clock_offset
+lazy from rota.sched.node.settings import Settings
 lazy from rota.sched.store import open_store
 lazy from rota.sched.store.common.doctor import READ_ONLY
 lazy from rota.sched.store.status import StatusView
@@ -67,7 +67,7 @@ def doctor(
     *,
     fix_fence: bool,
     take_broker: bool,
-    **links: Any,
+    **connections: Any,
 ) -> None:
     """Check the store, the broker, and all schedulers and workers.
 
@@ -77,7 +77,7 @@ def doctor(
     With a Celery app, it needs no server. It lists the settings, tasks and schedules that Rota refuses or treats differently.
     """
     if app is None:
-        checks = examine(common.settings("store", **links), fix_fence=fix_fence, take_broker=take_broker)
+        checks = examine(common.settings("store", **connections), fix_fence=fix_fence, take_broker=take_broker)
     elif fix_fence or take_broker:
         raise UsageError(
             "--fix-fence and --take-broker repair the store and the broker, not a Celery app: leave out the app"
@@ -99,16 +99,16 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
     take_broker: transfer the broker's vhost to this store.
     """
     store = open_store(settings.store, settings.store_direct)
-    identity, in_use, queues, members = None, None, [], []
+    identity, in_use, queues, nodes = None, None, [], []
     figures: Sequence[Mapping[str, Any]] = ()
     unneeded: list[str] = []
     zone_check = zones([], datetime.now(UTC).year)
-    with closing(store.link("doctor")) as link:
+    with closing(store.connection("doctor")) as connection:
         try:
-            identity = link.run(store.identity())
-            figures = link.run(store.figures())
-            before = time.time()  # after the link has connected, because that takes a while
-            status = link.run(store.status())
+            identity = connection.run(store.identity())
+            figures = connection.run(store.figures())
+            before = time.time()  # after the connection has connected, because that takes a while
+            status = connection.run(store.status())
         except RotaError:
             pass  # the store's own checkup below reports the reason
         else:
@@ -118,26 +118,26 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
             now = datetime.fromisoformat(status.now)
             offset = clock_offset(now.timestamp(), before, time.time())
             zone_check = zones(status.members, now.year)
-            members = [clocks(status.members, offset), *_members(status)]
+            nodes = [clocks(status.members, offset), *_nodes(status)]
         broker, highest = asyncio.run(
             check_broker(
                 settings, identity, queues, take=take_broker, in_use=in_use, figures=figures, unneeded=unneeded
             )
         )
         try:
-            own = link.run(store.checkup(highest, renumber=fix_fence))
+            own = connection.run(store.checkup(highest, renumber=fix_fence))
         except RotaError as error:
             own, blocked = [Check("store", "failed", str(error), "see the message")], True
         else:
             blocked = any(check.figures == READ_ONLY for check in own)
             own += filter(None, [store.check_direct()])
     if blocked:  # an unusable store causes these symptoms, so report only the store
-        members = [check for check in members if check.name not in _SYMPTOMS]
+        nodes = [check for check in nodes if check.name not in _SYMPTOMS]
         broker = [] if settings.broker == STORE_BROKER else [check for check in broker if check.name not in _SYMPTOMS]
-    return [zone_check, *own, *members, *broker]
+    return [zone_check, *own, *nodes, *broker]
 
 
-def _members(status: StatusView) -> Iterator[Check]:
+def _nodes(status: StatusView) -> Iterator[Check]:
     """Checks versions, missing heartbeats, paused queues and jobs, overdue schedules, and reported problems."""
     versions = {m["version"] for m in status.members}
     kinds = [m["kind"] for m in status.members if m["state"] == "live"]
@@ -182,10 +182,10 @@ CLOCK_SECONDS = 2.0
 _NAMED = 5
 
 
-def zones(members: Sequence[Row], year: int) -> Check:
+def zones(nodes: Sequence[Row], year: int) -> Check:
     """Warns of zone rules that are old, or older than those of another host (docs/explanation/time.md)."""
     source = zone_source()
-    releases = {"this host": source.iana, **_reported(members, "zones", str)}
+    releases = {"this host": source.iana, **_reported(nodes, "zones", str)}
     newest = max(releases.values())
     oldest_year = f"{year - STALE_YEARS + 1:04}"
     old = [f"{who} has {release}" for who, release in releases.items() if release < max(newest, oldest_year)]
@@ -193,28 +193,28 @@ def zones(members: Sequence[Row], year: int) -> Check:
     if old:
         text += f"; rules are older than {max(newest, oldest_year)}, so schedules can fire an hour off: {_some(old)}"
     remedy = "upgrade the package tzdata in Rota's environment there, and restart its schedulers and workers"
-    return Check("zones", "warning" if old else "ok", text + _unknown(members, "zones"), remedy, releases)
+    return Check("zones", "warning" if old else "ok", text + _unknown(nodes, "zones"), remedy, releases)
 
 
-def clocks(members: Sequence[Row], own: float) -> Check:
+def clocks(nodes: Sequence[Row], own: float) -> Check:
     """Warns of clocks that differ from the store's. `own` is the difference on this host, in seconds."""
-    offsets = _reported(members, "clock_s", int | float)
+    offsets = _reported(nodes, "clock_s", int | float)
     wrong = [f"{who} by {offset_text(off)}" for who, off in offsets.items() if abs(off) > CLOCK_SECONDS]
     text = f"this host's clock differs by {offset_text(own)} from the store's, which schedules follow"
     if wrong:
         text += f"; clocks of schedulers or workers differ: {_some(wrong)}"
     remedy = "synchronize the clocks of these hosts and the store's host with NTP"
     state: Literal["ok", "warning"] = "warning" if wrong or abs(own) > CLOCK_SECONDS else "ok"
-    return Check("clock", state, text + _unknown(members, "clock_s"), remedy, {"this host": own, **offsets})
+    return Check("clock", state, text + _unknown(nodes, "clock_s"), remedy, {"this host": own, **offsets})
 
 
-def _reported(members: Sequence[Row], figure: str, kind: type | UnionType) -> Row:
-    return {f"{m['kind']} {m['id']} on {m['host']}": m[figure] for m in members if isinstance(m.get(figure), kind)}
+def _reported(nodes: Sequence[Row], figure: str, kind: type | UnionType) -> Row:
+    return {f"{m['kind']} {m['id']} on {m['host']}": m[figure] for m in nodes if isinstance(m.get(figure), kind)}
 
 
-def _unknown(members: Sequence[Row], figure: str) -> str:
-    """Says how many members have not reported a figure. Members that have just started report none."""
-    silent = sum(member.get(figure) is None for member in members)
+def _unknown(nodes: Sequence[Row], figure: str) -> str:
+    """Says how many nodes have not reported a figure. Nodes that have just started report none."""
+    silent = sum(node.get(figure) is None for node in nodes)
     return f"; not reported by {count_text(silent, 'process', 'processes')}" if silent else ""
 
 

@@ -20,7 +20,7 @@ from typing import Any, Self
 
 from rota.sched.broker.messages import Delivery, Depth, Outgoing, Publish
 from rota.sched.broker.topology import COMMAND_QUEUE, CONTROL, DEAD, JOBS, PARKED, SUBMIT, delay_route, work_queue
-lazy from rota.sched.broker.protocol import Broker, Consumer, Link, Publisher
+lazy from rota.sched.broker.protocol import Broker, BrokerConnection, Consumer, Publisher
 
 BOUND = 120.0
 """A condition that is not met within this many seconds fails the test."""
@@ -35,9 +35,9 @@ class Pair:
         self.consumer: Consumer = broker.consumer("consumer", lambda: self._declare(self.consumer))
 
     @staticmethod
-    async def _declare(link: Link) -> None:
-        assert await link.declare() == []
-        assert await link.declare_work_queue("mail") is None
+    async def _declare(connection: BrokerConnection) -> None:
+        assert await connection.declare() == []
+        assert await connection.declare_work_queue("mail") is None
 
     async def __aenter__(self) -> Self:
         await self.publisher.start(BOUND)

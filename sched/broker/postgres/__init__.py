@@ -17,8 +17,8 @@ from rota.sched.broker.postgres.publisher import StorePublisher
 from rota.sched.store import open_store
 from rota.sched.store.postgres.store import PostgresStore
 lazy from rota.sched.broker.protocol import OnUp
-lazy from rota.sched.store.member_links import MemberLinks
-lazy from rota.sched.store.protocol import AsyncLink
+lazy from rota.sched.store.node_connections import NodeConnections
+lazy from rota.sched.store.protocol import AsyncStoreConnection
 
 
 class StoreBroker:
@@ -26,15 +26,17 @@ class StoreBroker:
 
     store: the URL of the store.
     lease: the duration of a consumer's lease, in seconds.
-    links: the store connections of a scheduler or worker. If they are given, the broker shares them and ignores
+    connections: the store connections of a scheduler or worker. If they are given, the broker shares them and ignores
         `store`.
     in_order: as in `open_broker`.
     """
 
     name = STORE_NAME
 
-    def __init__(self, store: str, lease: float, links: MemberLinks | None = None, *, in_order: bool = False) -> None:
-        opened = links.store if links else open_store(store) if store else None
+    def __init__(
+        self, store: str, lease: float, connections: NodeConnections | None = None, *, in_order: bool = False
+    ) -> None:
+        opened = connections.store if connections else open_store(store) if store else None
         if not isinstance(opened, PostgresStore):
             raise UsageError(
                 f"ROTA_BROKER=store keeps messages in Postgres, but the store is {shown(store) if store else 'not set'}: "
@@ -42,12 +44,14 @@ class StoreBroker:
             )
         self._store = opened
         self._lease, self._in_order = lease, in_order
-        self._link: Callable[[str], AsyncLink] = links.link if links else opened.async_link
+        self._connection: Callable[[str], AsyncStoreConnection] = (
+            connections.connection if connections else opened.async_connection
+        )
 
     def publisher(self, name: str, on_up: OnUp | None = None) -> StorePublisher:
-        return StorePublisher(self._store, self._link(name.removeprefix("rota ")), name, on_up)
+        return StorePublisher(self._store, self._connection(name.removeprefix("rota ")), name, on_up)
 
     def consumer(self, name: str, on_up: OnUp | None = None) -> StoreConsumer:
-        consumer = StoreConsumer(self._store, self._link(name.removeprefix("rota ")), name, on_up, self._lease)
+        consumer = StoreConsumer(self._store, self._connection(name.removeprefix("rota ")), name, on_up, self._lease)
         consumer.takes_copies = not self._in_order
         return consumer

@@ -26,14 +26,14 @@ from typing import Any
 from rota.sched.base.errors import Unreachable
 from rota.sched.broker.messages import Delivery, Depth, notify
 from rota.sched.broker.postgres import statements as sql
-from rota.sched.broker.postgres.link import STABLE, Stored, StoreLink
+from rota.sched.broker.postgres.connection import STABLE, InStoreConnection, Stored
 from rota.sched.broker.postgres.marks import Mark
 from rota.sched.broker.topology import DEAD
 from rota.sched.store.postgres.connections.listener import Subscription
 from rota.sched.store.postgres.fragments.arrays import array
 lazy from rota.sched.broker.protocol import OnMessage, OnUp
 lazy from rota.sched.store.postgres.store import PostgresStore
-lazy from rota.sched.store.protocol import AsyncLink
+lazy from rota.sched.store.protocol import AsyncStoreConnection
 
 BEAT_SECONDS = 5.0
 """The longest time between two renewals of the lease.
@@ -91,7 +91,7 @@ class _Reader:
         return int(min(self.free, math.inf if self.full else self.told))
 
 
-class StoreConsumer(StoreLink):
+class StoreConsumer(InStoreConnection):
     """Consumes queues in the store.
 
     An *epoch* is the time in which the consumer has one id and lease. Any error of the store ends the epoch, and its
@@ -102,8 +102,10 @@ class StoreConsumer(StoreLink):
     takes_copies = True
     """A copy (see SPARE) can overtake the messages that wait for a poll."""
 
-    def __init__(self, store: PostgresStore, link: AsyncLink, name: str, on_up: OnUp | None, lease: float) -> None:
-        super().__init__(store, link, name, on_up)
+    def __init__(
+        self, store: PostgresStore, connection: AsyncStoreConnection, name: str, on_up: OnUp | None, lease: float
+    ) -> None:
+        super().__init__(store, connection, name, on_up)
         self.epoch = 0
         self._lease = lease
         self._me = ""
@@ -209,7 +211,7 @@ class StoreConsumer(StoreLink):
         return found[0]
 
     async def _next_round(self) -> None:
-        """If the link is up, waits until `_serve` has announced the current readers, but at most STABLE seconds."""
+        """If the connection is up, waits until `_serve` has announced the current readers, but at most STABLE seconds."""
         if self.up:
             self._waiting.append(done := asyncio.get_running_loop().create_future())
             self._work.set()
@@ -219,9 +221,9 @@ class StoreConsumer(StoreLink):
 
     async def _open(self) -> None:
         if self._me:
-            await self._link.run(sql.end([self._me], self._me))
+            await self._connection.run(sql.end([self._me], self._me))
         self._me = str(uuid.uuid4())
-        await self._link.run(sql.run("join", sql.JOIN, again=False, me=self._me, lease=self._lease))
+        await self._connection.run(sql.run("join", sql.JOIN, again=False, me=self._me, lease=self._lease))
         self.epoch += 1
         self._listener = asyncio.create_task(self._listen(tried := asyncio.Event()))
         with suppress(TimeoutError):  # a direct URL that does not answer must not cost the lease
@@ -260,7 +262,7 @@ class StoreConsumer(StoreLink):
         await self._announce()
         await self._exchange()
         await self._pass_on()
-        await self._link.run(sql.end([self._me], self._me))
+        await self._connection.run(sql.end([self._me], self._me))
 
     async def _announce(self) -> None:
         """Renews the lease and announces the readers, if a renewal is due or the readers have changed.
@@ -277,7 +279,7 @@ class StoreConsumer(StoreLink):
         renew = sql.run(
             "announce", sql.ANNOUNCE, me=me, lease=lease, queues=state[0], room=json.dumps(room), spare=spare
         )
-        [(known, ended, _)] = await self._link.run(renew)
+        [(known, ended, _)] = await self._connection.run(renew)
         if not known:
             raise Unreachable("the lease of this consumer has ended, so its messages have returned to their queues")
         if now >= self._beat_at:
@@ -287,12 +289,12 @@ class StoreConsumer(StoreLink):
             self._look_soon()
         self._left |= {name for name, priority in before[1].items() if room.get(name, -math.inf) < priority}
         if ended:
-            await self._link.run(sql.end(ended, me))
+            await self._connection.run(sql.end(ended, me))
 
     async def _pass_on(self) -> None:
         if self._left:
             queues, self._left = list(self._left), set()
-            await self._link.run(sql.run("pass_on", sql.PASS_ON, queues=queues))
+            await self._connection.run(sql.run("pass_on", sql.PASS_ON, queues=queues))
 
     def _look_soon(self) -> None:
         self._pause = FIRST_PAUSE
@@ -302,7 +304,7 @@ class StoreConsumer(StoreLink):
         """Sends acks, nacks and rejects to the store, and polls for the readers that may have messages waiting."""
         if self._returns:
             (ids, queues, properties), self._returns = map(list, zip(*self._returns, strict=True)), []
-            await self._link.run(
+            await self._connection.run(
                 sql.run("give_back", sql.GIVE_BACK, me=self._me, ids=ids, queues=queues, properties=properties)
             )
         if (now := time.monotonic()) >= self._look_at:
@@ -323,7 +325,7 @@ class StoreConsumer(StoreLink):
             reader.told = 0
         acks, copies = array(self._acks), array(self._copies)
         self._acks, self._copies, self._send_at = [], set(), math.inf
-        rows = await self._link.run(
+        rows = await self._connection.run(
             sql.run("take", sql.TAKE, again=False, me=self._me, acks=acks, copies=copies, queues=json.dumps(looks))
         )
         for name, group in groupby(rows if wanted else (), itemgetter(0)):

@@ -9,13 +9,13 @@ from functools import cache
 
 from rota.sched.broker.messages import Outgoing, Publish, notify
 from rota.sched.broker.postgres import statements as sql
-from rota.sched.broker.postgres.link import StoreLink
+from rota.sched.broker.postgres.connection import InStoreConnection
 from rota.sched.broker.protocol import OnUp, Publisher
 from rota.sched.broker.topology import CONTROL, EVENTS, check_exchange, destination
 from rota.sched.store.transaction import ping
 from rota.sched.store.values import ALWAYS_ON
 lazy from rota.sched.store.postgres.store import PostgresStore
-lazy from rota.sched.store.protocol import AsyncLink
+lazy from rota.sched.store.protocol import AsyncStoreConnection
 
 log = logging.getLogger(__name__)
 
@@ -29,9 +29,9 @@ A notification has at most 8,000 bytes, and the hex encoding doubles the size of
 _PROPERTIES = [each.name for each in fields(Outgoing) if each.name not in {"body", "mandatory"}]
 
 
-class StorePublisher(StoreLink, Publisher):
-    def __init__(self, store: PostgresStore, link: AsyncLink, name: str, on_up: OnUp | None) -> None:
-        super().__init__(store, link, name, on_up)
+class StorePublisher(InStoreConnection, Publisher):
+    def __init__(self, store: PostgresStore, connection: AsyncStoreConnection, name: str, on_up: OnUp | None) -> None:
+        super().__init__(store, connection, name, on_up)
         self._pending: list[tuple[Outgoing, Callable[[Publish], None]]] = []
         """The messages whose outcome has not been reported yet, each with its callback."""
 
@@ -50,7 +50,7 @@ class StorePublisher(StoreLink, Publisher):
         return not self._pending
 
     async def _open(self) -> None:
-        await self._link.run(ping())
+        await self._connection.run(ping())
 
     async def _serve(self) -> None:
         while self._pending or not self._closing:
@@ -73,7 +73,9 @@ class StorePublisher(StoreLink, Publisher):
         queued = [(queue, delay, each) for queue, delay, each in routes if queue is not None]
         taken = await self._insert(queued) if queued else set()
         if told := [each for each in messages if each.exchange == CONTROL]:
-            await self._link.run(sql.run("tell", sql.TELL, notes=[f"{CONTROL} {each.body.hex()}" for each in told]))
+            await self._connection.run(
+                sql.run("tell", sql.TELL, notes=[f"{CONTROL} {each.body.hex()}" for each in told])
+            )
             taken.update(told)
         for kind in {each.type for each in messages if each.exchange == EVENTS} - set(ALWAYS_ON):
             _drop_events(kind)
@@ -91,7 +93,7 @@ class StorePublisher(StoreLink, Publisher):
             bodies=[message.body for _, _, message in queued],
             properties=[_properties(message) for _, _, message in queued],
         )
-        [(places, _)] = await self._link.run(insert)
+        [(places, _)] = await self._connection.run(insert)
         return {message for _, _, message in queued} - {queued[place][2] for place in places}
 
     async def _hand(self, queue: str, delay: int, message: Outgoing) -> bool:
@@ -99,7 +101,7 @@ class StorePublisher(StoreLink, Publisher):
         if delay or self._store.deaf or len(message.body) + len(properties) > LONGEST_COPY:
             return False
         return bool(
-            await self._link.run(sql.run("hand", sql.HAND, queue=queue, body=message.body, properties=properties))
+            await self._connection.run(sql.run("hand", sql.HAND, queue=queue, body=message.body, properties=properties))
         )
 
 

@@ -13,7 +13,7 @@ from typing import Any
 from uuid import UUID
 
 from rota.sched.broker.topology import PARKED
-from rota.sched.store.transaction import Query, Rows, Steps, Transaction
+from rota.sched.store.transaction import Queries, Query, Rows, Transaction
 
 CHANNEL = "rota_consumer_"
 """The prefix of a consumer's notification channel. The consumer's id follows it."""
@@ -34,12 +34,12 @@ _LAZY = "set_config('synchronous_commit', 'off', true)"
 
 
 def run(name: str, sql: str, *, again: bool = True, **params: Any) -> Transaction[Rows]:
-    """One statement as a transaction. `again`: the link may repeat it on a new connection."""
+    """One statement as a transaction. `again`: the connection may repeat it on a new connection."""
 
-    def steps() -> Steps[Rows]:
+    def queries() -> Queries[Rows]:
         return (yield Query(sql, params))
 
-    return Transaction(name, steps, pinned=True, single=True, again=again, generic=True)
+    return Transaction(name, queries, use_indexes=True, single=True, again=again, generic=True)
 
 
 def _seconds(time: str) -> str:
@@ -220,12 +220,12 @@ def end(ids: list[str], me: str) -> Transaction[None]:
     A consumer other than `me` is removed only if its lease has expired.
     """
 
-    def steps() -> Steps[None]:
+    def queries() -> Queries[None]:
         ended = {each for (each,) in (yield Query(_END, {"ids": ids, "me": me}))}
         if gone := [each for each in ids if each in ended or each == me]:
             yield Query(_RELEASE, {"ids": gone})
 
-    return Transaction("end_consumers", steps, pinned=False)
+    return Transaction("end_consumers", queries, use_indexes=False)
 
 
 ONLY_READER = """

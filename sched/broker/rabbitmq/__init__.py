@@ -1,6 +1,6 @@
 """The RabbitMQ adapter, for RabbitMQ 3.10 to 4.3.
 
-A process has two connections, a `Publisher` and a `Consumer`. A plain `BrokerLink` can only declare and inspect.
+A process has two connections, a `Publisher` and a `Consumer`. A plain `RabbitConnection` can only declare and inspect.
 """
 
 from rota.sched.base.urls import parse_broker

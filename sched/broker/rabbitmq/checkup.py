@@ -22,11 +22,11 @@ class Checkup:
 
     address: BrokerAddress
 
-    async def take_over(self, link: Publisher, store: str) -> None:
-        await take_over(link.wire, link.address, store)
+    async def take_over(self, connection: Publisher, store: str) -> None:
+        await take_over(connection.wire, connection.address, store)
 
-    def checks(self, link: Publisher, common: AsyncIterator[Check]) -> AsyncIterator[Check]:
-        return _until_alarm(link, _broker_checks(link, common))
+    def checks(self, connection: Publisher, common: AsyncIterator[Check]) -> AsyncIterator[Check]:
+        return _until_alarm(connection, _broker_checks(connection, common))
 
     def rules(self, management: str, ack_timeout: float) -> Iterator[Check]:
         """Checks for policies that change what the queues and exchanges of Rota do."""

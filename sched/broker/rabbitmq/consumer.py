@@ -6,7 +6,7 @@ later epoch, because the broker has already requeued their messages.
 
 Brokers limit the consumers per channel, so a connection may have several channels. If one closes, the epoch ends.
 
-If the server cancels a consumer, the link connects again. That happens after the ack timeout of RabbitMQ 4.3, or if the queue is
+If the server cancels a consumer, the connection connects again. That happens after the ack timeout of RabbitMQ 4.3, or if the queue is
 deleted. Without the new connection, a late ack would revive a consumer on 4.3 that pika no longer knows.
 
 A queue whose order matters has one consumer at a time (`consume_alone`). A quorum queue counts a consumer until its
@@ -29,8 +29,8 @@ from rota.sched.broker.rabbitmq import limits
 from rota.sched.broker.rabbitmq.acks import AckWindow
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
 from rota.sched.broker.rabbitmq.connection import CLOSE_TIMEOUT, Wire, guarded
-from rota.sched.broker.rabbitmq.link import BrokerLink
 from rota.sched.broker.rabbitmq.owner import claim
+from rota.sched.broker.rabbitmq.reconnecting import RabbitConnection
 from rota.sched.broker.topology import CONTROL, Topology
 
 log = logging.getLogger(__name__)
@@ -76,7 +76,7 @@ class _Queue(NamedTuple):
     alone: bool = False
 
 
-class Consumer(BrokerLink):
+class Consumer(RabbitConnection):
     """A connection that consumes queues.
 
     If an `on_message` callback raises, the exception is logged and the epoch ends, so its deliveries return to their queues.
@@ -109,7 +109,7 @@ class Consumer(BrokerLink):
     async def consume(self, queue: str, prefetch: int, on_message: OnMessage) -> None:
         """Consumes a queue, also after reconnects, until `cancel`.
 
-        queue: the broker's name of the queue. Declare it in `on_up`. If it does not exist, the epoch ends and the link
+        queue: the broker's name of the queue. Declare it in `on_up`. If it does not exist, the epoch ends and the connection
             tries again. If a limit of the broker has prevented its declaration, the other queues continue, and this
             queue's consumer starts once the queue is declared.
         prefetch: the most unacknowledged deliveries at a time.

@@ -18,26 +18,26 @@ from rota.sched.broker.messages import Publish
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
 from rota.sched.broker.rabbitmq.namespace import Namespace
 from rota.sched.broker.topology import DELAY_PREFIX, WORK_PREFIX
-lazy from rota.sched.broker.rabbitmq.link import BrokerLink
+lazy from rota.sched.broker.rabbitmq.reconnecting import RabbitConnection
 
 
-def supported(link: BrokerLink) -> bool:
-    """Whether Rota supports the version of the broker, which has to be 3.10 or later. The link has to be up."""
-    return [int(number) for number in re.findall(r"\d+", link.server)[:2]] >= [3, 10]
+def supported(connection: RabbitConnection) -> bool:
+    """Whether Rota supports the version of the broker, which has to be 3.10 or later. The connection has to be up."""
+    return [int(number) for number in re.findall(r"\d+", connection.server)[:2]] >= [3, 10]
 
 
-async def probe(link: BrokerLink) -> str:
+async def probe(connection: RabbitConnection) -> str:
     """Returns the reason why at-least-once dead-lettering does not work, or could not be tested. Empty if it works.
 
     The test takes about 40 ms and leaves nothing behind. Raises Unreachable.
     """
     try:
-        lacking = [p for p in (WORK_PREFIX, DELAY_PREFIX) if not await _at_least_once(link, p)]
+        lacking = [p for p in (WORK_PREFIX, DELAY_PREFIX) if not await _at_least_once(connection, p)]
     except ChannelGone as gone:
         return f"at-least-once dead-lettering could not be tested: {gone}"
     if not lacking:
         return ""
-    queues = " and ".join(f"{Namespace(link.address.namespace).outward(prefix)}*" for prefix in lacking)
+    queues = " and ".join(f"{Namespace(connection.address.namespace).outward(prefix)}*" for prefix in lacking)
     return (
         f"at-least-once dead-lettering does not work for queues {queues}, so the broker can lose messages in transit. Look for a "
         "policy with `overflow` (`rabbitmqctl list_policies`), which overrides Rota's declaration; on 3.10, run "
@@ -45,7 +45,7 @@ async def probe(link: BrokerLink) -> str:
     )
 
 
-async def leads_somewhere(link: BrokerLink, exchange: str) -> bool:
+async def leads_somewhere(connection: RabbitConnection, exchange: str) -> bool:
     """Whether a queue is bound to a fanout exchange. Raises Unreachable.
 
     The test publishes a mandatory message, which the broker returns if no queue is bound. The result is also True if
@@ -53,13 +53,13 @@ async def leads_somewhere(link: BrokerLink, exchange: str) -> bool:
     missing exchange together with its bindings.
     """
     try:
-        with contextlib.closing(await Calls.open(link.wire, confirming=True)) as calls:
+        with contextlib.closing(await Calls.open(connection.wire, confirming=True)) as calls:
             return await calls.probe(exchange, "", expiration="0") is not Publish.RETURNED  # it expires at once
     except ChannelGone:
         return True
 
 
-async def _at_least_once(link: BrokerLink, prefix: str) -> bool:
+async def _at_least_once(connection: RabbitConnection, prefix: str) -> bool:
     queue = f"{prefix}probe.{uuid.uuid4()}"
     arguments = {
         "x-queue-type": "quorum",
@@ -69,7 +69,7 @@ async def _at_least_once(link: BrokerLink, prefix: str) -> bool:
         "x-dead-letter-exchange": f"{queue}.nowhere",
         "x-dead-letter-strategy": "at-least-once",
     }
-    calls = await Calls.open(link.wire, confirming=True)
+    calls = await Calls.open(connection.wire, confirming=True)
     try:
         await calls.call(calls.raw.queue_declare, queue=queue, durable=True, arguments=arguments)
         for _ in range(6):

@@ -22,8 +22,8 @@ from rota.sched.broker.messages import PROBE, Outgoing, Publish, notify
 from rota.sched.broker.rabbitmq.channel import Calls
 from rota.sched.broker.rabbitmq.confirms import Confirms
 from rota.sched.broker.rabbitmq.connection import Wire, guarded
-from rota.sched.broker.rabbitmq.link import BrokerLink
 from rota.sched.broker.rabbitmq.namespace import Namespace
+from rota.sched.broker.rabbitmq.reconnecting import RabbitConnection
 from rota.sched.broker.topology import DELAY_PREFIX, EXCHANGES, JOBS
 lazy from rota.sched.broker.protocol import OnUp
 
@@ -45,7 +45,7 @@ _AROUND = 20
 """The bytes of a header frame besides the properties (AMQP 0-9-1, 4.2.3 and 4.2.6.1)."""
 
 
-class Publisher(BrokerLink, protocol.Publisher):
+class Publisher(RabbitConnection, protocol.Publisher):
     """A connection that publishes messages.
 
     It reaches its full rate with 500 to 2,000 messages in flight, which the caller limits.
@@ -61,7 +61,7 @@ class Publisher(BrokerLink, protocol.Publisher):
     def publish(self, message: Outgoing, done: Callable[[Publish], None]) -> None:
         """Publishes a message, and later calls `done` with the outcome. Exceptions of `done` are logged.
 
-        The outcome is UNKNOWN if the link is down, or goes down before the answer. Raises UsageError, without sending
+        The outcome is UNKNOWN if the connection is down, or goes down before the answer. Raises UsageError, without sending
         anything, for a message that would make the broker close the channel.
         """
         if message.exchange not in EXCHANGES or len(message.body) > MAX_BODY:

@@ -27,7 +27,7 @@ from rota.sched.model.hosted_tasks import Reader, find_task, task_of
 from rota.sched.model.job import KEY_SECONDS
 from rota.sched.model.waits import waits_for
 from rota.sched.store.common.needs.waiters import summary
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 from rota.sched.store.views import Filter, JobView, Row
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.status import StatusView
@@ -281,7 +281,7 @@ def _of_children(store: Store, view: JobView, status: StatusView, depth: int = 0
 
 
 @transaction(reads=True)
-def _follow(store: Store, member: str) -> Steps[str]:
+def _follow(store: Store, member: str) -> Queries[str]:
     """Descends from a member to a job that does not merely wait for others, and returns its id.
 
     It reads one level at a time, because a chain can be long.

@@ -11,14 +11,14 @@ from rota.sched.store.common.find_job import add_recovered
 from rota.sched.store.common.redrive_rules import with_refusals
 lazy from rota.sched.model.steps import Step
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 lazy from rota.sched.store.views import Row
 
 DEEPEST = 100
 """A run gets no redrive offered if it has more levels of dead children."""
 
 
-def with_redrives(store: Store, runs: Sequence[Row], depth: int = 0) -> Steps[list[Row]]:
+def with_redrives(store: Store, runs: Sequence[Row], depth: int = 0) -> Queries[list[Row]]:
     """Adds `redrive` (see `redrive_of`), the `refusal` of that redrive, and `old_steps` to dead runs."""
     found = (yield from with_refusals(store, runs)) if runs else []
     if not depth:
@@ -42,7 +42,7 @@ def _is_of_0_5(rows: Sequence[Step]) -> bool:
     return latest is not None and latest.after_turn is None
 
 
-def _redrive(store: Store, run: Row, rows: Sequence[Step], depth: int) -> Steps[str | None]:
+def _redrive(store: Store, run: Row, rows: Sequence[Step], depth: int) -> Queries[str | None]:
     """The step that would fail again, PLAIN if there is none, or None if that is a call of children."""
     calls, latest = [row for row in rows if row.call_id], max((row.after_turn or 0 for row in rows), default=0)
     for row in calls:
@@ -59,7 +59,7 @@ def _has_returned_error(call: Step) -> bool:
     return any(each.state != "succeeded" or each.reason for each in outcomes_of(str(call.result)))
 
 
-def _can_succeed(store: Store, call: Step, depth: int) -> Steps[bool]:
+def _can_succeed(store: Store, call: Step, depth: int) -> Queries[bool]:
     """Whether each child of a call has succeeded, is live, or needs only a plain redrive."""
     states = yield from store.member_states(str(call.call_id), 2**30)
     if states.keys() - {"succeeded", "dead", *OPEN} or depth > DEEPEST:

@@ -20,14 +20,14 @@ from rota.sched.broker.rabbitmq.service import Denied, Dialer, Lost, Missing, Se
 from rota.sched.broker.topology import COMMAND_QUEUE, SUBMIT
 from rota.sched.gateway.client import requests
 from rota.sched.gateway.client.events import EventFilter, Events
-from rota.sched.member.lifecycle import Backoff
-from rota.sched.member.settings import Settings
 from rota.sched.model import results
 from rota.sched.model.attempts import result_of
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import Call, JobRef
 from rota.sched.model.policy import Duration, positive
 from rota.sched.model.steps import Signalled
+from rota.sched.node.lifecycle import Backoff
+from rota.sched.node.settings import Settings
 from rota.sched.timing.schedule import Once, When
 lazy from rota.sched.gateway.client.requests import Request
 lazy from rota.sched.model.request import Options

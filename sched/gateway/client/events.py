@@ -15,7 +15,7 @@ from rota.sched.broker.rabbitmq.namespace import Namespace
 from rota.sched.broker.rabbitmq.service import Denied, Dialer, Lost, Missing, Session
 from rota.sched.broker.topology import EVENTS, OWN, Queue, event_keys, event_queue
 from rota.sched.gateway import schemas
-from rota.sched.member.lifecycle import Backoff
+from rota.sched.node.lifecycle import Backoff
 lazy from rota.sched.base.urls import BrokerAddress
 
 log = logging.getLogger(__name__)

@@ -38,13 +38,13 @@ from rota.sched.store.views import Filter, Row
 from rota.sched.timing.edit import Exhausted
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 lazy from rota.sched.timing.calendars import Calendar
 
 
 def apply_calendars(
     store: Store, calendars: Sequence[Calendar], keeps: Collection[tuple[str, str]] = ()
-) -> Steps[list[Applied]]:
+) -> Queries[list[Applied]]:
     """Stores declared calendars, and returns what differed. It removes none, because any schedule may use them.
 
     keeps: the stored versions that have to stay, each as `calendar NAME` and its stamp.
@@ -63,7 +63,7 @@ def apply_calendars(
 
 def apply_schedules(  # noqa: PLR0913 - the whole request
     store: Store, app: str, jobs: Sequence[NewJob], by: str, *, prune: bool, keeps: Callable[[Row], bool] | None = None
-) -> Steps[list[Applied]]:
+) -> Queries[list[Applied]]:
     """Stores the declared schedules `jobs`, and returns what differed. Raises Conflict if a name belongs to another schedule.
 
     prune: also end the app's other schedules.
@@ -122,7 +122,7 @@ class _Apply:
     def reason(self) -> str:
         return f"declared by app {self.app}"
 
-    def recall(self, names: Sequence[str]) -> Steps[None]:
+    def recall(self, names: Sequence[str]) -> Queries[None]:
         texts = yield from self.store.declarations(names)
         self.known |= {name: memories(texts.get(name)) for name in names}
 
@@ -134,7 +134,7 @@ class _Apply:
         if memory != self._memory(job):
             self.learned[str(job.name)] = memory
 
-    def declare(self, job: NewJob, row: Row | None) -> Steps[Applied | None]:
+    def declare(self, job: NewJob, row: Row | None) -> Queries[Applied | None]:
         """Creates, changes or ends one schedule to match its declaration `job`.
 
         `row` is the stored schedule with that name.
@@ -156,7 +156,7 @@ class _Apply:
 
     # A schedule that has a row.
 
-    def _change(self, job: NewJob, job_id: str, step: Applied) -> Steps[Applied | None]:
+    def _change(self, job: NewJob, job_id: str, step: Applied) -> Queries[Applied | None]:
         """Updates a stored job, or ends it. A change of the handler or the tenant ends the job and plans a new one."""
         row = yield from self.store.lock_job(job_id, None)
         if row is None:  # it has just ended
@@ -167,7 +167,7 @@ class _Apply:
         cancel = Cancel(self.by, self.reason, from_code=True)
         try:
             if (row.handler, row.tenant) == (job.handler, job.tenant):
-                edited = yield from self.store.change(job_id, update_to(job, self.by, self.reason)).steps()
+                edited = yield from self.store.change(job_id, update_to(job, self.by, self.reason)).queries()
                 yield from self.recall([step.name])
                 self._learn(job, self._memory(job) or memory)
                 self.ticks[step.name] = edited.next_ticks
@@ -178,13 +178,13 @@ class _Apply:
             self._learn(job, memory.cancelled(row.paused_by, row.paused_reason))
             return step._replace(what="ended")
         memory = yield from memory_of(self.store, memory, job_id, before.row)
-        yield from self.store.change(job_id, cancel).steps()
+        yield from self.store.change(job_id, cancel).queries()
         goes_on = self._add(job, memory.cancelled(row.paused_by, row.paused_reason))
         return step if goes_on else step._replace(what="ended")
 
     # A schedule without a row.
 
-    def _without_row(self, job: NewJob, other: Row | None) -> Steps[Applied | None]:
+    def _without_row(self, job: NewJob, other: Row | None) -> Queries[Applied | None]:
         """Declares a schedule for which this app has no row.
 
         `other` is a schedule with the same name from another app or a submit.
@@ -211,12 +211,12 @@ class _Apply:
         self._learn(job, memory.of_job(job.id, schedule, first, memory.runs))
         return True
 
-    def finish(self) -> Steps[None]:
+    def finish(self) -> Queries[None]:
         """Stores the new jobs and the changed memories.
 
         A new job inherits the run count and the pause of the job that it replaces.
         """
-        answers = (yield from submit_jobs(self.store, [job for job, _ in self.new]).steps()) if self.new else []
+        answers = (yield from submit_jobs(self.store, [job for job, _ in self.new]).queries()) if self.new else []
         for (job, memory), answer in zip(self.new, answers, strict=True):
             if isinstance(answer, Refused):
                 raise answer
@@ -226,13 +226,13 @@ class _Apply:
                 when = yield from stored_bound(self.store, row.schedule)
                 self.ticks[str(job.name)] = next_ticks(when, row.scheduled_for, row.runs_left)
             if pause := memory.pause or (yield from _pause_of_runs(self.store, memory.job)):
-                yield from self.store.change(answer.id, Pause(*pause)).steps()
+                yield from self.store.change(answer.id, Pause(*pause)).queries()
         changed = {name: memories_text({**self.known[name], self.app: memory}) for name, memory in self.learned.items()}
         if changed:
             yield from self.store.write_declarations(changed)
 
 
-def _pause_of_runs(store: Store, job_id: str | None) -> Steps[list[Any] | None]:
+def _pause_of_runs(store: Store, job_id: str | None) -> Queries[list[Any] | None]:
     """The user who has paused the runs of an ended schedule, and the reason."""
     runs = (yield from store.rows("run", Filter(job=job_id, limit=None))) if job_id else []
     return next(([run["paused_by"], run["paused_reason"]] for run in runs if run.get("paused_by")), None)

@@ -9,7 +9,7 @@ lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.approvals import Asking
 lazy from rota.sched.model.steps import Step
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 
 class ApprovalWait(NamedTuple):
@@ -26,7 +26,7 @@ class ApprovalWait(NamedTuple):
     request: Request
 
 
-def collect(store: Store, key: RunKey, wait: Step, asking: Asking, *, over: bool) -> Steps[Step]:
+def collect(store: Store, key: RunKey, wait: Step, asking: Asking, *, over: bool) -> Queries[Step]:
     """Takes the signals of a locked run's wait. Gives the wait a result if it has all answers, or some when its time is `over`."""
     request = Request.of(wait.checkpoint).asking(asking.calls) if wait.checkpoint else Request(asking.calls)
     while request.unanswered and (signal := (yield from store.take_signal(key, wait))):
@@ -37,7 +37,7 @@ def collect(store: Store, key: RunKey, wait: Step, asking: Asking, *, over: bool
     return wait
 
 
-def approval_waits(store: Store, runs: Sequence[RunKey]) -> Steps[list[ApprovalWait]]:
+def approval_waits(store: Store, runs: Sequence[RunKey]) -> Queries[list[ApprovalWait]]:
     """The waits for approvals of some runs, also those that have ended."""
     waits: dict[tuple[RunKey, str], ApprovalWait] = {}
     for run, token, begun_at, until, listens, checkpoint, value in (yield from store.requests_of(runs)) if runs else ():

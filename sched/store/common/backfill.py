@@ -26,14 +26,14 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.job_calendars import with_calendars
 from rota.sched.store.common.needs.graph import has_finished_work
 from rota.sched.store.common.watches import watch_runs
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 from rota.sched.store.views import Filter, Row
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.timing.schedule import Schedule
 
 
 @transaction()
-def next_batch(store: Store, how: Backfill) -> Steps[tuple[Backfilled, Backfill | None]]:
+def next_batch(store: Store, how: Backfill) -> Queries[tuple[Backfilled, Backfill | None]]:
     """Backfills the first ticks of a range. Returns the result, and the request for the rest."""
     job_id = yield from find_job(store, how.job)
     if not how.dry:
@@ -78,7 +78,7 @@ def next_batch(store: Store, how: Backfill) -> Steps[tuple[Backfilled, Backfill 
     return batch, rest._replace(job=job_id, start=rfc3339(found[len(ticks)][0]), end=end, tick_due=due, continued=True)
 
 
-def _leave_out(store: Store, job: Row, batch: Backfilled, *, still_wanted: bool) -> Steps[None]:
+def _leave_out(store: Store, job: Row, batch: Backfilled, *, still_wanted: bool) -> Queries[None]:
     """Moves the gaps that must not run again to `batch.left`."""
     left = {gap: gap.reason for gap in batch.gaps if not still_wanted and rules.is_ruled_out(gap.reason, gap.detail)}
     left |= dict.fromkeys((yield from _cleaned_up(store, job, batch.gaps)), "cleaned_up")
@@ -86,7 +86,7 @@ def _leave_out(store: Store, job: Row, batch: Backfilled, *, still_wanted: bool)
     batch.left.update(left.values())
 
 
-def _cleaned_up(store: Store, job: Row, gaps: Sequence[Gap]) -> Steps[set[Gap]]:
+def _cleaned_up(store: Store, job: Row, gaps: Sequence[Gap]) -> Queries[set[Gap]]:
     """The gaps whose steps the handler's own `on_cancel` may have undone. A new run of the tick would skip these steps."""
     ended, found = [gap for gap in gaps if gap.reason in OUTCOMES], set()
     known = (yield from store.known_handlers([job["handler"]])) if ended else {}

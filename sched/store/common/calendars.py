@@ -14,7 +14,7 @@ from operator import itemgetter
 from typing import Any
 
 from rota.sched.base.errors import Conflict, NotFound, UsageError
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 from rota.sched.timing.calendars import Calendar, check_own_name, unknown
 from rota.sched.timing.schedule import Schedule, When
 lazy from rota.sched.model.declared_schedules import stored_schedule
@@ -42,7 +42,7 @@ def _by_name(rows: Iterable[Any]) -> dict[str, Calendar]:
     return found
 
 
-def _rows(store: Store, names: Sequence[str]) -> Steps[list[Any]]:
+def _rows(store: Store, names: Sequence[str]) -> Queries[list[Any]]:
     sql = f"select name, definition from {store.prefix}calendar where name in :names"
     rows = []
     for some in batched(names, _PORTION, strict=False):
@@ -50,45 +50,45 @@ def _rows(store: Store, names: Sequence[str]) -> Steps[list[Any]]:
     return rows
 
 
-def read_calendars(store: Store, names: Iterable[str | None]) -> Steps[dict[str, Calendar]]:
+def read_calendars(store: Store, names: Iterable[str | None]) -> Queries[dict[str, Calendar]]:
     """The stored calendars that have these names. Without a name, it runs no statement."""
     return _by_name((yield from _rows(store, sorted({name for name in names if name}))))
 
 
-def stored_names(store: Store) -> Steps[list[str]]:
+def stored_names(store: Store) -> Queries[list[str]]:
     return sorted(name for (name,) in (yield store.query(f"select name from {store.prefix}calendar")))
 
 
-def bound(store: Store, schedule: Schedule) -> Steps[Schedule]:
+def bound(store: Store, schedule: Schedule) -> Queries[Schedule]:
     """Binds a schedule to its stored calendar, to read its ticks. Raises UsageError if there is no such calendar."""
     if (name := schedule.own_calendar) is None:
         return schedule
     return (yield from _using(store, schedule, (yield from _rows(store, [name]))))
 
 
-def held(store: Store, schedule: Schedule) -> Steps[Schedule]:
+def held(store: Store, schedule: Schedule) -> Queries[Schedule]:
     """Like `bound`, for a schedule that is about to be stored. Nobody can delete the calendar until the transaction ends."""
     if (name := schedule.own_calendar) is None:
         return schedule
     return schedule.using((yield from held_calendar(store, name)))
 
 
-def held_calendar(store: Store, name: str) -> Steps[Calendar]:
+def held_calendar(store: Store, name: str) -> Queries[Calendar]:
     """Reads a calendar, and keeps others from deleting it until the transaction ends. Raises UsageError if there is none."""
     return (yield from _found(store, name, (yield from store.hold_calendars([name]))))
 
 
-def _using(store: Store, schedule: Schedule, rows: Sequence[Any]) -> Steps[Schedule]:
+def _using(store: Store, schedule: Schedule, rows: Sequence[Any]) -> Queries[Schedule]:
     return schedule.using((yield from _found(store, str(schedule.own_calendar), rows)))
 
 
-def _found(store: Store, name: str, rows: Sequence[Any]) -> Steps[Calendar]:
+def _found(store: Store, name: str, rows: Sequence[Any]) -> Queries[Calendar]:
     if not rows:
         raise unknown(name, (yield from stored_names(store)))
     return parsed_calendar(*rows[0])
 
 
-def with_calendars(store: Store, jobs: Sequence[NewJob]) -> Steps[Sequence[NewJob]]:
+def with_calendars(store: Store, jobs: Sequence[NewJob]) -> Queries[Sequence[NewJob]]:
     """Binds the schedules of new jobs, as `held` does. It reads each calendar once."""
     named = [
         (job.when.own_calendar, job.when) for job in jobs if isinstance(job.when, Schedule) and job.when.own_calendar
@@ -105,7 +105,7 @@ def with_calendars(store: Store, jobs: Sequence[NewJob]) -> Steps[Sequence[NewJo
     return [job._replace(when=ready.get(job.when, job.when)) for job in jobs]
 
 
-def stored_bound(store: Store, value: Any) -> Steps[Schedule | None]:
+def stored_bound(store: Store, value: Any) -> Queries[Schedule | None]:
     """Parses and binds the schedule in the row of a locked job. None if it is invalid, or if its calendar is missing.
 
     It holds the calendar, because in MariaDB and MySQL only a locking read sees past the snapshot of a caller's transaction.
@@ -118,19 +118,19 @@ def stored_bound(store: Store, value: Any) -> Steps[Schedule | None]:
 
 
 @transaction(reads=True)
-def all_calendars(store: Store) -> Steps[list[Calendar]]:
+def all_calendars(store: Store) -> Queries[list[Calendar]]:
     rows = yield store.query(f"select name, definition from {store.prefix}calendar")
     return [parsed_calendar(name, definition) for name, definition in sorted(map(tuple, rows))]
 
 
 @transaction(reads=True)
-def one_calendar(store: Store, name: str) -> Steps[Calendar]:
+def one_calendar(store: Store, name: str) -> Queries[Calendar]:
     if rows := (yield from _rows(store, [name])):
         return parsed_calendar(*rows[0])
     raise NotFound(str(unknown(name, (yield from stored_names(store)))))
 
 
-def write_calendar(store: Store, calendar: Calendar) -> Steps[bool]:
+def write_calendar(store: Store, calendar: Calendar) -> Queries[bool]:
     """Stores a calendar, and returns whether that has changed anything. `sweep_calendars.py` then moves its ticks."""
     check_own_name(calendar.name)
     if (yield from read_calendars(store, [calendar.name])).get(calendar.name) == calendar:
@@ -139,8 +139,8 @@ def write_calendar(store: Store, calendar: Calendar) -> Steps[bool]:
     return True
 
 
-@transaction(pinned=True)
-def delete_calendar(store: Store, name: str, *, repeated: bool = False) -> Steps[None]:
+@transaction(use_indexes=True)
+def delete_calendar(store: Store, name: str, *, repeated: bool = False) -> Queries[None]:
     """Deletes a calendar that no schedule or limit uses.
 
     The delete waits for the transactions that hold the calendar. So only the second check sees their schedules.
@@ -152,7 +152,7 @@ def delete_calendar(store: Store, name: str, *, repeated: bool = False) -> Steps
     yield from _refuse_if_used(store, name)
 
 
-def _refuse_if_used(store: Store, name: str) -> Steps[None]:
+def _refuse_if_used(store: Store, name: str) -> Queries[None]:
     if users := [each.name or each.id for each in (yield from store.cursors_of(name, None, None, _NAMED + 1))]:
         listed = ", ".join(users[:_NAMED]) + " and others" * (len(users) > _NAMED)
         raise Conflict(

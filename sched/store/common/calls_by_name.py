@@ -15,7 +15,7 @@ lazy from rota.sched.model.names import HandlerRow
 lazy from rota.sched.model.policy import OWN, Policy
 lazy from rota.sched.model.request import args_text, graph, request_of
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 _TEXT = re.compile(r'"[,\]}]')
 """Matches the end of a text that is a value in JSON, and not a key."""
@@ -49,7 +49,7 @@ def _is_task(job: NewJob) -> bool:
     return bool(names == _OF_DJANGO or names & ENVELOPES.keys())
 
 
-def completed(store: Store, jobs: Sequence[NewJob], by_name: Sequence[NewJob]) -> Steps[Sequence[NewJob]]:
+def completed(store: Store, jobs: Sequence[NewJob], by_name: Sequence[NewJob]) -> Queries[Sequence[NewJob]]:
     """Returns `jobs`, in which those `by_name` are complete. Raises SealError if a secret needs a key."""
     known = yield from announced(store, (job.handler for job in by_name))
     args, policies = {}, {}
@@ -64,12 +64,12 @@ def completed(store: Store, jobs: Sequence[NewJob], by_name: Sequence[NewJob]) -
     return _changed(jobs, args, policies) if args or policies else jobs
 
 
-def announced(store: Store, handlers: Iterable[str]) -> Steps[dict[str, HandlerRow]]:
+def announced(store: Store, handlers: Iterable[str]) -> Queries[dict[str, HandlerRow]]:
     """Reads the announcements of handlers for `handler_of`."""
     names = sorted({*handlers})
-    known = dict((yield from store.handlers(names).steps()) if names else {})
+    known = dict((yield from store.handlers(names).queries()) if names else {})
     if rivals := [f"{app}.{row.name}" for row in known.values() for app in row.rivals]:
-        known |= yield from store.handlers(rivals).steps()
+        known |= yield from store.handlers(rivals).queries()
     return known
 
 

@@ -19,7 +19,7 @@ from rota.sched.model.needs import ADDED, OPEN, Edge, paused_for
 from rota.sched.store.common.needs.graph import ANY_NUMBER, above, drop_children, left_of, parts_of
 from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, blocked_by_dead, summary
 from rota.sched.store.common.submit import all_or_none, submit_jobs
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 from rota.sched.store.views import Filter, Row, RowKind
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.model.steps import Step, Wait
@@ -65,8 +65,8 @@ class Called(NamedTuple):
     now: str = ""
 
 
-@transaction(pinned=True)
-def decide_call(store: Store, key: RunKey, fence: int, calls: Calls) -> Steps[Called | None]:
+@transaction(use_indexes=True)
+def decide_call(store: Store, key: RunKey, fence: int, calls: Calls) -> Queries[Called | None]:
     """Begins a call, or ends it. Returns None if the attempt that `fence` identifies is no longer the current one."""
     if (now := (yield from store.lock_attempt(key, fence))) is None:
         return None
@@ -101,8 +101,8 @@ def decide_call(store: Store, key: RunKey, fence: int, calls: Calls) -> Steps[Ca
     return Called(row)
 
 
-@transaction(pinned=True)
-def begin_calls(store: Store, key: RunKey, fence: int, calls: Sequence[Calls]) -> Steps[list[Step] | None]:
+@transaction(use_indexes=True)
+def begin_calls(store: Store, key: RunKey, fence: int, calls: Sequence[Calls]) -> Queries[list[Step] | None]:
     """Begins new calls that have to wait, as `decide_call` would. Returns their rows, or none if the run is stopped."""
     if (now := (yield from store.lock_attempt(key, fence))) is None:
         return None
@@ -117,7 +117,9 @@ def begin_calls(store: Store, key: RunKey, fence: int, calls: Sequence[Calls]) -
     return rows
 
 
-def _failure(store: Store, call: Called, calls: Calls, failed: Sequence[tuple[int, str, str]]) -> Steps[Called | None]:
+def _failure(
+    store: Store, call: Called, calls: Calls, failed: Sequence[tuple[int, str, str]]
+) -> Queries[Called | None]:
     """Holds back the failures of children while a job below them can work. None if the call can return."""
     left = (yield from left_of(store, str(call.row.call_id))) if failed and not calls.stopped else {}
     live = {job for job, state in left.items() if state in OPEN}
@@ -130,11 +132,11 @@ def _failure(store: Store, call: Called, calls: Calls, failed: Sequence[tuple[in
     return call._replace(failure=failed[0][::2]) if failed and not calls.every else None
 
 
-def _start(store: Store, parent: RunKey, calls: Sequence[Sequence[NewJob]]) -> Steps[list[str]]:
+def _start(store: Store, parent: RunKey, calls: Sequence[Sequence[NewJob]]) -> Queries[list[str]]:
     """Stores the children of some calls, with their edges. Returns the ids of the calls."""
     ids, jobs = [new_job_id() for _ in calls], [job for each in calls for job in each]
     places = [(call_id, n) for call_id, each in zip(ids, calls, strict=True) for n in range(len(each))]
-    refs = (yield from all_or_none(submit_jobs(store, jobs)).steps()) if jobs else []
+    refs = (yield from all_or_none(submit_jobs(store, jobs)).queries()) if jobs else []
     known = sorted({ref.id for ref in refs if ref.duplicate})
     for job_id in (yield from store.unfit(known)) if known else ():
         raise Refused(
@@ -153,19 +155,19 @@ def _start(store: Store, parent: RunKey, calls: Sequence[Sequence[NewJob]]) -> S
     return ids
 
 
-def _pause_with(store: Store, parent: RunKey, children: Sequence[str]) -> Steps[None]:
+def _pause_with(store: Store, parent: RunKey, children: Sequence[str]) -> Queries[None]:
     """Pauses the new children of a parent whose attempt was running when its pause came."""
     for run in (yield from store.rows("run", Filter(jobs=[parent.job_id], tick=parent.scheduled_for, limit=1))):
         if by := run.get("paused_by"):
             pause = Pause(by if by.startswith(paused_for("")) else paused_for(parent.job_id), run["paused_reason"])
             for child in children:
                 for part in (child, *(yield from parts_of(store, child, ANY_NUMBER))):
-                    yield from store.change(part, pause).steps()
+                    yield from store.change(part, pause).queries()
 
 
 def _refuse_waiting_for_itself(
     store: Store, parent: str, ids: Sequence[str], new: Sequence[NewJob], known: Sequence[str]
-) -> Steps[None]:
+) -> Queries[None]:
     """known: the children that have existed before the call."""
     waiting, level = {parent}, {parent}
     while level:
@@ -188,7 +190,7 @@ def _refuse_waiting_for_itself(
             )
 
 
-def _outcomes(store: Store, row: Step, calls: Calls, *, late: bool) -> Steps[list[tuple[int, str, str]] | None]:
+def _outcomes(store: Store, row: Step, calls: Calls, *, late: bool) -> Queries[list[tuple[int, str, str]] | None]:
     """The place, the state and the `outcome_text` of each child. None while one has not ended."""
     call_id, timed_out = str(row.call_id), late or row.timed_out
     found, size, after = [], 0, (call_id, *START[1:])
@@ -217,7 +219,7 @@ def _outcomes(store: Store, row: Step, calls: Calls, *, late: bool) -> Steps[lis
 @transaction(reads=True)
 def news_for_waits(
     store: Store, key: RunKey, most: Mapping[str, int], ids: Sequence[str]
-) -> Steps[tuple[str, list[tuple[str, str]], dict[str, str]]]:
+) -> Queries[tuple[str, list[tuple[str, str]], dict[str, str]]]:
     """The store's time, a run's `first_signals`, and for each of the calls `ids` that is over, the end of its last child."""
     found = dict.fromkeys({*ids} - {*((yield from store.still_open(ids)) if ids else ())}, "")
     if found:
@@ -233,7 +235,7 @@ def news_for_waits(
     return rfc3339((yield from store.clock())), signals, found
 
 
-def rows_of(store: Store, kind: RowKind, ids: Sequence[str]) -> Steps[list[Row]]:
+def rows_of(store: Store, kind: RowKind, ids: Sequence[str]) -> Queries[list[Row]]:
     """The rows of any number of jobs in one list."""
     found = []
     for n in range(0, len(ids), PAGE):
@@ -241,7 +243,7 @@ def rows_of(store: Store, kind: RowKind, ids: Sequence[str]) -> Steps[list[Row]]
     return found
 
 
-def family(store: Store, job_id: str, steps: Sequence[Row]) -> Steps[tuple[list[Row], list[Row]]]:
+def family(store: Store, job_id: str, steps: Sequence[Row]) -> Queries[tuple[list[Row], list[Row]]]:
     """For a job's view, its steps with the `children` of each call, and the calls whose child it is."""
     shown = []
     for step in steps:

@@ -7,13 +7,13 @@ from rota.sched.model.dead import PORTION
 from rota.sched.model.on_cancel import OUTCOMES, clean_up_id
 from rota.sched.store.views import Filter, RowKind
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 _LIVE: dict[RowKind, str] = {"job": "id", "run": "job_id"}
 """The column of the job's id in each kind of row, in the order in which a job moves."""
 
 
-def live_clean_ups(store: Store, ids: Collection[str]) -> Steps[dict[str, str]]:
+def live_clean_ups(store: Store, ids: Collection[str]) -> Queries[dict[str, str]]:
     """For each of these jobs whose clean-up has neither ended nor died, the id of that clean-up.
 
     A run ends in the transaction that stores its clean-up. So check that the jobs have ended first, and call this afterwards.

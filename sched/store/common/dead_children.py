@@ -12,10 +12,10 @@ from rota.sched.store.common.children import rows_of
 from rota.sched.store.common.needs.graph import above, drop_children, has_finished_work, left_of, unfinished_below
 from rota.sched.store.views import Filter, Row
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 
-def unfit_for_redrive(store: Store, runs: Collection[RunKey]) -> Steps[dict[RunKey, Refusal]]:
+def unfit_for_redrive(store: Store, runs: Collection[RunKey]) -> Queries[dict[RunKey, Refusal]]:
     """Says why dead runs must stay dead because of their parents."""
     if not runs:
         return {}
@@ -29,7 +29,7 @@ def unfit_for_redrive(store: Store, runs: Collection[RunKey]) -> Steps[dict[RunK
     return {key: gone[key.job_id] for key in runs if key.job_id in gone}
 
 
-def callers_above(store: Store, ids: Collection[str]) -> Steps[dict[str, set[RunKey]]]:
+def callers_above(store: Store, ids: Collection[str]) -> Queries[dict[str, set[RunKey]]]:
     """For each of some jobs, the runs that wait for it through open calls, at any depth.
 
     The way may also lead through a job that needs it, if it exists only for that job.
@@ -51,7 +51,7 @@ def callers_above(store: Store, ids: Collection[str]) -> Steps[dict[str, set[Run
     return found
 
 
-def cancel_given_up(store: Store, redriven: Sequence[str]) -> Steps[list[RunKey]]:
+def cancel_given_up(store: Store, redriven: Sequence[str]) -> Queries[list[RunKey]]:
     """Cancels the children that have counted as dead because they need these jobs, if their parents have gone on.
 
     Returns the dead runs that it discards with them.
@@ -62,7 +62,7 @@ def cancel_given_up(store: Store, redriven: Sequence[str]) -> Steps[list[RunKey]
     return discarded
 
 
-def _blocked_calls(store: Store, ids: Sequence[str]) -> Steps[dict[str, Refusal]]:
+def _blocked_calls(store: Store, ids: Sequence[str]) -> Queries[dict[str, Refusal]]:
     """The failed calls whose children need these jobs, if a parent has gone on without them, or may be about to."""
     own, failed = defaultdict[str, set[str]](set), dict[str, str]()
     for edge in (yield from above(store, ids)):
@@ -75,7 +75,7 @@ def _blocked_calls(store: Store, ids: Sequence[str]) -> Steps[dict[str, Refusal]
     return {failed[child]: gone[child] for child in sorted(gone, key=failed.__getitem__)}
 
 
-def _given_up(store: Store, ids: Collection[str]) -> Steps[dict[str, Refusal]]:
+def _given_up(store: Store, ids: Collection[str]) -> Queries[dict[str, Refusal]]:
     """Those of some dead jobs that exist only for a parent which has gone on, or is running and may have got their error."""
     found, below = dict[str, Refusal](), {job_id: {job_id} for job_id in ids}
     half_done: dict[str, str] = {}
@@ -106,7 +106,7 @@ def _given_up(store: Store, ids: Collection[str]) -> Steps[dict[str, Refusal]]:
     }
 
 
-def row_of(store: Store, run: RunKey) -> Steps[Row | None]:
+def row_of(store: Store, run: RunKey) -> Queries[Row | None]:
     """The row of a run with its `state`, unless the run has ended. A redrive and a pause can make it a job again."""
     for kind in ("dead", "run", "job") * 2:  # it may move between two reads
         for row in (yield from store.rows(kind, Filter(jobs=[run.job_id], tick=run.scheduled_for, limit=1))):
@@ -114,7 +114,7 @@ def row_of(store: Store, run: RunKey) -> Steps[Row | None]:
     return None
 
 
-def reopen_calls(store: Store, runs: Collection[RunKey], due: str) -> Steps[list[RunKey]]:
+def reopen_calls(store: Store, runs: Collection[RunKey], due: str) -> Queries[list[RunKey]]:
     """Lets redriven runs wait again for the calls whose failures they have not acted on. Returns the dead children of these.
 
     The timeouts of these calls count from `due`, or from later if the rate of an earlier redrive still delays a job below them.
@@ -126,7 +126,7 @@ def reopen_calls(store: Store, runs: Collection[RunKey], due: str) -> Steps[list
     return dead
 
 
-def _reopen(store: Store, parent: RunKey, call_id: str, due: str) -> Steps[list[RunKey]]:
+def _reopen(store: Store, parent: RunKey, call_id: str, due: str) -> Queries[list[RunKey]]:
     rows = yield from store.steps_of(parent)
     row = next(row for row in rows if row.call_id == call_id)
     timeout = seconds_between(row.begun_at, row.until) if row.until else None
@@ -139,7 +139,7 @@ def _reopen(store: Store, parent: RunKey, call_id: str, due: str) -> Steps[list[
     return [RunKey(run["job_id"], run["scheduled_for"]) for run in (yield from rows_of(store, "dead", ids))]
 
 
-def still_dead_below(store: Store, runs: Collection[RunKey]) -> Steps[dict[RunKey, Refusal]]:
+def still_dead_below(store: Store, runs: Collection[RunKey]) -> Queries[dict[RunKey, Refusal]]:
     """The dead jobs that redriven runs still wait for: those that a child needs, and those whose own parent is live."""
     found = dict[RunKey, Refusal]()
     for call in (yield from store.calls_of(sorted({key.job_id for key in runs}))):

@@ -17,7 +17,7 @@ from rota.sched.store.common.start_signals import receipt
 from rota.sched.store.common.watches import watch_again
 from rota.sched.timing.schedule import Once
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 
 class Unbegun(NamedTuple):
@@ -32,7 +32,7 @@ class Unbegun(NamedTuple):
     paused: bool = False
 
 
-def with_deadline(store: Store, job: NewJob, *, repeated: bool) -> Steps[NewJob | JobRef]:
+def with_deadline(store: Store, job: NewJob, *, repeated: bool) -> Queries[NewJob | JobRef]:
     """Returns the job with its real time. Returns the job that waits instead, if that has taken over its arguments."""
     assert job.max_delay is not None
     assert isinstance(job.when, Once)
@@ -61,7 +61,7 @@ def with_deadline(store: Store, job: NewJob, *, repeated: bool) -> Steps[NewJob 
     return JobRef(former, duplicate=False)
 
 
-def _unbegun(store: Store, job_id: str) -> Steps[Unbegun | None]:
+def _unbegun(store: Store, job_id: str) -> Queries[Unbegun | None]:
     if (row := (yield from store.lock_job(job_id, None))) is None:
         run: Unbegun | None = yield from store.lock_unbegun(job_id)
         return run

@@ -17,7 +17,7 @@ from rota.sched.model.needs import OpenEdge
 from rota.sched.store.common.children import rows_of
 from rota.sched.store.common.limits.renew_gates import store_limits
 from rota.sched.store.common.needs.waiters import settle
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 lazy from rota.sched.store.common.changes.statements import Target
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.table_names import Table
@@ -50,10 +50,10 @@ class Erasure:
         self._ended = apart or [tables["run"]]
         self._is_live, self._has_ended = ("true", "true") if apart else ("ended_at is null", "ended_at is not null")
 
-    def _of_tenant(self, sql: str) -> Steps[list[Any]]:
+    def _of_tenant(self, sql: str) -> Queries[list[Any]]:
         return (yield self._store.query(sql, values=self._tenant))
 
-    def _count(self, table: str, condition: str = "true") -> Steps[int]:
+    def _count(self, table: str, condition: str = "true") -> Queries[int]:
         ((count,),) = yield from self._of_tenant(f"select count(*) from {table} where {_OF_TENANT} and {condition}")
         return int(count)
 
@@ -64,7 +64,7 @@ class Erasure:
     # Reads.
 
     @transaction(reads=True)
-    def census(self) -> Steps[Erased]:
+    def census(self) -> Queries[Erased]:
         jobs, live = (yield from self._count(self._job)), (yield from self._count(self._run, self._is_live))
         running = yield from self._count(self._run, "state = 'running'")
         dead = yield from (
@@ -79,16 +79,16 @@ class Erasure:
             other += yield from self._count(each.table.name)
         return Erased(jobs, live, running, dead, max(ended, 0), other)
 
-    @transaction(pinned=True, reads=True)
-    def declared(self) -> Steps[list[tuple[str, str]]]:
+    @transaction(use_indexes=True, reads=True)
+    def declared(self) -> Queries[list[tuple[str, str]]]:
         """The app and the name of a schedule that an app declares for the tenant, if there is one."""
         declared = "app is not null and name is not null"
         return (
             yield from self._of_tenant(f"select app, name from {self._job} where {_OF_TENANT} and {declared} limit 1")
         )
 
-    @transaction(pinned=True, reads=True)
-    def uncancelled(self) -> Steps[list[Target]]:
+    @transaction(use_indexes=True, reads=True)
+    def uncancelled(self) -> Queries[list[Target]]:
         """The next jobs and live runs to cancel. It omits running runs that are already cancelled."""
         jobs = yield from self._of_tenant(f"select id from {self._job} where {_OF_TENANT} limit {BATCH}")
         runs = yield from self._of_tenant(
@@ -97,14 +97,14 @@ class Erasure:
         )
         return [*((str(job), None) for (job,) in jobs), *((str(job), _text(tick)) for job, tick in runs)]
 
-    @transaction(pinned=True, reads=True)
-    def running(self) -> Steps[list[str]]:
+    @transaction(use_indexes=True, reads=True)
+    def running(self) -> Queries[list[str]]:
         """The job of each running run."""
         rows = yield from self._of_tenant(f"select job_id from {self._run} where {_OF_TENANT} and state = 'running'")
         return [str(job) for (job,) in rows]
 
-    @transaction(pinned=True, reads=True)
-    def ended_jobs(self) -> Steps[list[str]]:
+    @transaction(use_indexes=True, reads=True)
+    def ended_jobs(self) -> Queries[list[str]]:
         """A batch of the jobs that have dead or ended runs."""
         for table in self._ended:
             sql = f"select job_id from {table.name} where {_OF_TENANT} and {self._has_ended} limit {BATCH}"
@@ -112,8 +112,8 @@ class Erasure:
                 return sorted({str(job) for (job,) in rows})
         return []
 
-    @transaction(pinned=True)
-    def adopt_alerts(self) -> Steps[None]:
+    @transaction(use_indexes=True)
+    def adopt_alerts(self) -> Queries[None]:
         """Gives the tenant the `on_late` jobs of its runs, which have their arguments. They had no tenant, to escape its limits."""
         rows = yield from self._of_tenant(f"select id from {self._tables['late'].name} where {_OF_TENANT}")
         for ids in batched((str(each) for (each,) in rows), BATCH, strict=False):
@@ -125,20 +125,20 @@ class Erasure:
     # Cancels. Unlike a user's cancel, these spare a job's members and children, which may belong to another tenant.
 
     @transaction()
-    def cancel_idle(self, targets: Sequence[Target], change: Cancel) -> Steps[set[Target]]:
+    def cancel_idle(self, targets: Sequence[Target], change: Cancel) -> Queries[set[Target]]:
         """Cancels those targets that need no lock to be waited for, and returns them."""
         idle = yield from self._store.lock_idle(targets)
         yield from self._store.end_idle([*idle], change.why)
         return idle
 
     @transaction()
-    def cancel(self, target: Target, change: Cancel) -> Steps[None]:
+    def cancel(self, target: Target, change: Cancel) -> Queries[None]:
         yield from self._store.cancel(*target, change)
 
     # Deletes.
 
-    @transaction(pinned=True)
-    def untie(self, jobs: Sequence[str]) -> Steps[list[str] | None]:
+    @transaction(use_indexes=True)
+    def untie(self, jobs: Sequence[str]) -> Queries[list[str] | None]:
         """Lets other jobs go on without these ended ones, and takes back the copies of their results and errors.
 
         Returns the ids of the jobs' calls. None if another transaction has locked a job that needs one of them.
@@ -154,7 +154,7 @@ class Erasure:
         yield from self._leave_lines(jobs)
         return [call.id for call in (yield from store.calls_of(jobs))]
 
-    def _record_ends(self, jobs: Sequence[str]) -> Steps[bool]:
+    def _record_ends(self, jobs: Sequence[str]) -> Queries[bool]:
         """Tells the jobs that need these how they have ended, as a scheduler would. Returns False if one of them is locked."""
         sql = f"select waiter, place, member, regardless from {self._need} where member in :values and outcome is null"
         rows = yield self._store.query(sql, values=jobs)
@@ -162,9 +162,9 @@ class Erasure:
         dead = {row["job_id"] for row in (yield from rows_of(self._store, "dead", [edge.member for edge in edges]))}
         edges = [edge._replace(state="dead") if edge.member in dead else edge for edge in edges]
         ended = [edge for edge in edges if edge.ended]
-        return not (ended and (yield from settle(self._store, ended).steps()).locked)
+        return not (ended and (yield from settle(self._store, ended).queries()).locked)
 
-    def _leave_lines(self, jobs: Sequence[str]) -> Steps[None]:
+    def _leave_lines(self, jobs: Sequence[str]) -> Queries[None]:
         """Takes dead jobs out of their lines. Deletes the lines that are then empty, because order keys often name the tenant."""
         store, keys = self._store, set[str]()
         for table in self._ended:
@@ -201,13 +201,13 @@ class Erasure:
             Selection(each, _OF_TENANT, self._tenant) for each in self._others().values() if "tenant" in each.columns
         ]
 
-    @transaction(pinned=True, reads=True)
-    def keys_of(self, rows: Selection) -> Steps[list[tuple[Any, ...]]]:
+    @transaction(use_indexes=True, reads=True)
+    def keys_of(self, rows: Selection) -> Queries[list[tuple[Any, ...]]]:
         sql = f"select {', '.join(rows.table.key)} from {rows.table.name} where {rows.condition} limit {MOST_KEYS}"
         return [*map(tuple, (yield self._store.query(sql, values=rows.values)))]
 
-    @transaction(pinned=True)
-    def delete(self, rows: Selection, keys: Sequence[tuple[Any, ...]], *, whole: bool) -> Steps[None]:
+    @transaction(use_indexes=True)
+    def delete(self, rows: Selection, keys: Sequence[tuple[Any, ...]], *, whole: bool) -> Queries[None]:
         """Deletes the selected rows that have these keys.
 
         whole: the selection has no other rows. The keys' first column then suffices, which Postgres plans much faster.
@@ -220,8 +220,8 @@ class Erasure:
         if rows.table is self._tables["key"]:
             yield from self._store.drop_guards(keys)
 
-    @transaction(pinned=True)
-    def finish(self) -> Steps[bool]:
+    @transaction(use_indexes=True)
+    def finish(self) -> Queries[bool]:
         """Deletes the tenant's limits, and so ends its pause. Returns False instead if the tenant still has a job or run."""
         for table in (self._job, self._run, *(each.name for each in self._ended)):  # the order in which a job moves
             if (yield from self._of_tenant(f"select 1 from {table} where {_OF_TENANT} limit 1")):

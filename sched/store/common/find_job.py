@@ -16,7 +16,7 @@ from rota.sched.model.needs import OPEN
 from rota.sched.model.paused import at_resume, is_stopped
 from rota.sched.store.common.job_calendars import with_calendars
 from rota.sched.store.common.limits.admission import add_causes
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 from rota.sched.store.views import Filter, Row
 lazy from rota.sched.model.access import Sender
 lazy from rota.sched.store.common.late_lists import late_among
@@ -40,7 +40,7 @@ def find_job(  # noqa: PLR0913 - who looks, and where
     tasks: bool = True,
     tenant: str | None = None,
     prefer: str | None = None,
-) -> Steps[str]:
+) -> Queries[str]:
     """The full id of the job that `text` identifies: a full id, a name or an idempotency key.
 
     `key:KEY` finds a key that is also the name or the id of another job.
@@ -66,7 +66,7 @@ def find_job(  # noqa: PLR0913 - who looks, and where
 
 
 @transaction(reads=True)
-def job_of_tenant(store: Store, target: str, tenant: str) -> Steps[str]:
+def job_of_tenant(store: Store, target: str, tenant: str) -> Queries[str]:
     """Returns a tenant's job or run with its full id. Raises NotFound."""
     if key_or_run(target):
         with suppress(NotFound):
@@ -80,7 +80,7 @@ def _is_id(text: str) -> bool:
     return (span := id_range(text)) is not None and span.low == span.high
 
 
-def _search(store: Store, text: str, tenant: str | None, *, tasks: bool) -> Steps[Mapping[str, str]]:
+def _search(store: Store, text: str, tenant: str | None, *, tasks: bool) -> Queries[Mapping[str, str]]:
     """The jobs that a text identifies, in one tenant or in all, with their tenants. A job that is found by its id has ""."""
     if jobs := (yield from store.jobs_named(text, tenant)):
         return jobs
@@ -109,7 +109,7 @@ def _only(jobs: Mapping[str, str], text: str, remedy: str) -> str:
 
 
 @transaction(reads=True)
-def job_by_prefix(store: Store, text: str) -> Steps[str | None]:
+def job_by_prefix(store: Store, text: str) -> Queries[str | None]:
     """The id that starts with `text`, unless `find_job` finds a job by that text. Raises Refused if several do.
 
     Only the command line and the console's search call this, for what a person has typed.
@@ -125,9 +125,9 @@ def job_by_prefix(store: Store, text: str) -> Steps[str | None]:
     return ids[0] if ids else None
 
 
-def _find_for(store: Store, text: str, sender: Sender, prefer: str | None) -> Steps[str]:
+def _find_for(store: Store, text: str, sender: Sender, prefer: str | None) -> Queries[str]:
     """Finds a job on which an AMQP user has the required rights: by its name, its full id, or a key of that user."""
-    searches: list[Steps[Collection[str]]] = [store.jobs_named(text)]
+    searches: list[Queries[Collection[str]]] = [store.jobs_named(text)]
     if (span := id_range(text)) and span.low == span.high:
         searches.append(store.jobs_between(span))
     if sender.scope is not None:
@@ -146,7 +146,7 @@ def _find_for(store: Store, text: str, sender: Sender, prefer: str | None) -> St
     )
 
 
-def _job_of_task(store: Store, key: str, first: str, tenant: str | None) -> Steps[str]:
+def _job_of_task(store: Store, key: str, first: str, tenant: str | None) -> Queries[str]:
     """Returns `first`, the job that has a key, unless it belongs to a hosted task that has further jobs.
 
     Its retries and further sends get the first free one of the keys `ID`, `ID#2` and so on. So this returns the first of
@@ -173,7 +173,7 @@ def _job_of_task(store: Store, key: str, first: str, tenant: str | None) -> Step
 # Labels for lists. Their cost depends on the length of the list, and not on the size of the store.
 
 
-def describe(store: Store, rows: Sequence[Row]) -> Steps[list[Row]]:
+def describe(store: Store, rows: Sequence[Row]) -> Queries[list[Row]]:
     """Adds `label` to jobs or runs: the name or key of the job, if it is known.
 
     A run that waits for limits (state `held`) also gets `waits`, which names these limits. Unlike in `rota show`,
@@ -193,12 +193,12 @@ def describe(store: Store, rows: Sequence[Row]) -> Steps[list[Row]]:
             job["at_resume"] = at_resume(whole, now)
     yield from add_recovered(store, found)
     runs = {(row["job_id"], row["scheduled_for"]): row for row in found if {"job_id", "scheduled_for"} <= row.keys()}
-    for late in (yield from late_among(store, [*runs]).steps()):
+    for late in (yield from late_among(store, [*runs]).queries()):
         runs[late["job_id"], late["scheduled_for"]]["late"] = late
     return found
 
 
-def add_recovered(store: Store, rows: Sequence[Row]) -> Steps[None]:
+def add_recovered(store: Store, rows: Sequence[Row]) -> Queries[None]:
     """Adds `recovered` to the runs that have died of a child, if each child of that call has succeeded or is live by now.
 
     It is `succeeded` or `live`. The run's reason only says what was true at its death.

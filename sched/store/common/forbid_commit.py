@@ -1,6 +1,6 @@
 """Shared code for *seals*.
 
-A seal keeps a handler from committing or rolling back Rota's transaction (`Store.seal`).
+A forbid_commit keeps a handler from committing or rolling back Rota's transaction (`Store.forbid_commit`).
 """
 
 from collections.abc import Callable, Iterator
@@ -10,11 +10,11 @@ from rota.sched.base.errors import Refused
 lazy import sqlalchemy as sa
 
 CHANGED = "rota changed"
-"""A seal sets this key in `connection.info` if the handler has changed the session. No other run gets that connection."""
+"""A forbid_commit sets this key in `connection.info` if the handler has changed the session. No other run gets that connection."""
 
 
 def drop_if_changed(connection: sa.Connection) -> None:
-    """Keeps a connection out of its pool if a seal could not reset its session."""
+    """Keeps a connection out of its pool if a forbid_commit could not reset its session."""
     if not (connection.closed or connection.invalidated) and connection.info.get(CHANGED):
         connection.invalidate()
 

@@ -15,7 +15,7 @@ from rota.sched.model.edits import Update
 from rota.sched.model.policy import DEFAULTS, Policy
 from rota.sched.store.common.calls_by_name import announced, handler_of
 from rota.sched.store.common.changes.locked_job import LockedJob
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 lazy from rota.sched.model.names import HandlerRow
 lazy from rota.sched.store.protocol import Store
 
@@ -46,15 +46,15 @@ def _differs(fields: list[Any], handler: HandlerRow | None) -> bool:
     return False
 
 
-def _select(store: Store, columns: str, where: str = "true", **params: str) -> Steps[list[Any]]:
+def _select(store: Store, columns: str, where: str = "true", **params: str) -> Queries[list[Any]]:
     """Reads the distinct rows of the schedules that no app declares, with the fields of their policy at the end."""
     start = f"select distinct {columns}, {', '.join(map(store.policy_field, _FIELDS))} from {store.prefix}job"
     parts = (f"{start} where schedule is not null and app is null and {place} and {where}" for place in _PLACES)
     return list((yield store.query(" union all ".join(parts), **params)))
 
 
-@transaction(pinned=True, reads=True)
-def outdated(store: Store, *, had_any: bool) -> Steps[tuple[bool, list[str]]]:
+@transaction(use_indexes=True, reads=True)
+def outdated(store: Store, *, had_any: bool) -> Queries[tuple[bool, list[str]]]:
     """Returns whether any handler has such options, and the schedules that differ. Without `had_any`, none can have an outdated one."""
     handlers = yield from store.announced(None)
     has_any = any(row.options.get(name) for row in handlers for name in DEFAULTS)
@@ -70,8 +70,8 @@ def outdated(store: Store, *, had_any: bool) -> Steps[tuple[bool, list[str]]]:
     return has_any, found
 
 
-@transaction(pinned=True, again=True)
-def follow_handler(store: Store, job_id: str) -> Steps[bool]:
+@transaction(use_indexes=True, again=True)
+def follow_handler(store: Store, job_id: str) -> Queries[bool]:
     """Updates one schedule, and returns whether that has changed it."""
     if (row := (yield from store.lock_job(job_id, None))) is None:
         return False

@@ -8,7 +8,7 @@ from datetime import datetime
 from rota.sched.base.sizes import LEFT_OUT
 from rota.sched.store.views import Filter, Row, RowKind
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 
 def is_brief(row: object) -> bool:
@@ -16,7 +16,7 @@ def is_brief(row: object) -> bool:
     return type(row) is dict and row.get("args") == LEFT_OUT
 
 
-def whole(store: Store, kind: RowKind, row: Row) -> Steps[Row | None]:
+def whole(store: Store, kind: RowKind, row: Row) -> Queries[Row | None]:
     """Returns a row of a list with its full arguments.
 
     None if the row is no longer of this `kind`, for example because its run has ended.
@@ -34,7 +34,7 @@ def whole(store: Store, kind: RowKind, row: Row) -> Steps[Row | None]:
     return row | {"args": found[0]["args"]} if found else None
 
 
-def first_whole(store: Store, kind: RowKind, which: Filter) -> Steps[list[Row]]:
+def first_whole(store: Store, kind: RowKind, which: Filter) -> Queries[list[Row]]:
     """Lists rows, and reads the full arguments of the first row only."""
     rows: list[Row] = yield from store.rows(kind, which)
     for n, row in enumerate(rows):

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any
 
 from rota.sched.base.durations import rfc3339, shifted
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.views import Row
 
@@ -39,7 +39,7 @@ def _shown(row: Sequence[Any]) -> Row:
     return dict(zip((name.replace("deadline_at", "deadline") for name in _SHOWN), plain(row), strict=False))
 
 
-def late_now(store: Store, now: str) -> Steps[list[Row]]:
+def late_now(store: Store, now: str) -> Queries[list[Row]]:
     """The field `late` of the status."""
     latest = f"select * from {store.prefix}late where reported_at is not null and not overdue order by reported_at desc limit {SEARCHED}"
     rows = yield store.query(
@@ -50,8 +50,8 @@ def late_now(store: Store, now: str) -> Steps[list[Row]]:
     return [_shown(row) | {"ended": not row[-1]} for row in rows]
 
 
-@transaction(pinned=True, reads=True)
-def late_among(store: Store, runs: Sequence[tuple[str, str]]) -> Steps[list[Row]]:
+@transaction(use_indexes=True, reads=True)
+def late_among(store: Store, runs: Sequence[tuple[str, str]]) -> Queries[list[Row]]:
     """The reports of these runs, which are pairs of a job and a tick. The latest comes last."""
     if not (runs := [run for run in runs if run[1]]):  # a row that was written by hand can lack a valid tick
         return []
@@ -67,8 +67,8 @@ def late_among(store: Store, runs: Sequence[tuple[str, str]]) -> Steps[list[Row]
     return [row for row in map(_shown, rows) if (row["job_id"], row["scheduled_for"]) in wanted]
 
 
-@transaction(pinned=True)
-def forget_late(store: Store, keep: float) -> Steps[bool]:
+@transaction(use_indexes=True)
+def forget_late(store: Store, keep: float) -> Queries[bool]:
     """Deletes a batch of the rows that are older than history. Returns whether more may be left.
 
     A tenant's row stays as long as its alert, which an erase finds through it.

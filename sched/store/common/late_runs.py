@@ -19,7 +19,7 @@ from rota.sched.store.common.calendars import read_calendars
 from rota.sched.store.common.late_lists import plain
 from rota.sched.store.common.submit import all_or_none, in_batches
 from rota.sched.store.common.watches import insert_rows
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 from rota.sched.store.values import Event
 from rota.sched.store.views import Filter
 lazy from rota.sched.model.job import NewJob
@@ -43,8 +43,8 @@ class Report(NamedTuple):
     alert: NewJob | None
 
 
-@transaction(pinned=True, reads=True)
-def next_check(store: Store) -> Steps[str | None]:
+@transaction(use_indexes=True, reads=True)
+def next_check(store: Store) -> Queries[str | None]:
     """When there is next something to find or to report. None if never."""
     p = store.prefix
     sql = f"select (select min(due_at) from {p}watch), (select 1 from {p}late where reported_at is null limit 1)"
@@ -55,8 +55,8 @@ def next_check(store: Store) -> Steps[str | None]:
 # Finding.
 
 
-@transaction(pinned=True)
-def find_late(store: Store) -> Steps[bool]:
+@transaction(use_indexes=True)
+def find_late(store: Store) -> Queries[bool]:
     """Checks a batch of due watches. Returns whether more may be due."""
     now = rfc3339((yield from store.clock()))
     sql = (
@@ -74,7 +74,7 @@ def find_late(store: Store) -> Steps[bool]:
     return len(watches) == BATCH and bool(verdicts)
 
 
-def _seen(store: Store, watches: Sequence[Watch]) -> Steps[dict[Watch, list[Seen]]]:
+def _seen(store: Store, watches: Sequence[Watch]) -> Queries[dict[Watch, list[Seen]]]:
     """Reads what has become of the ticks of watches. One statement reads all tables, because runs move between them."""
     p, more = store.prefix, "claimed_at, attempt, backfill, handler, queue, tenant"
     within = "job_id in :jobs and scheduled_for >= :low"
@@ -100,7 +100,7 @@ def _seen(store: Store, watches: Sequence[Watch]) -> Steps[dict[Watch, list[Seen
     return {each: found[each.job_id] for each in watches}
 
 
-def _times(store: Store, jobs: Collection[str]) -> Steps[dict[str, Times]]:
+def _times(store: Store, jobs: Collection[str]) -> Queries[dict[str, Times]]:
     """The times of the schedules among these jobs."""
     sql = f"select id, schedule, zone_data from {store.prefix}job where id in :jobs and schedule is not null"
     found = {}
@@ -116,7 +116,7 @@ def _times(store: Store, jobs: Collection[str]) -> Steps[dict[str, Times]]:
     return {job_id: Times(*each) for job_id, each in found.items()}
 
 
-def _settled(store: Store, verdicts: Mapping[Watch, Verdict], now: str) -> Steps[dict[Watch, Verdict]]:
+def _settled(store: Store, verdicts: Mapping[Watch, Verdict], now: str) -> Queries[dict[Watch, Verdict]]:
     """Leaves out the runs that are cancelled or replaced but have not ended, and the watches whose run may just have succeeded."""
     late = [each for verdict in verdicts.values() for each in verdict.late]
     jobs = sorted({each.seen.job_id for each in late if each.seen.state in {"running", "dead"}})
@@ -140,7 +140,7 @@ def _settled(store: Store, verdicts: Mapping[Watch, Verdict], now: str) -> Steps
     }
 
 
-def _add_late(store: Store, verdicts: Mapping[Watch, Verdict], now: str) -> Steps[None]:
+def _add_late(store: Store, verdicts: Mapping[Watch, Verdict], now: str) -> Queries[None]:
     """Stores late ticks. A deadline that had passed when its run was last reported is no news, as after an edit."""
     found = [(watch, each) for watch, verdict in verdicts.items() for each in verdict.late]
     if not found:
@@ -160,7 +160,7 @@ def _add_late(store: Store, verdicts: Mapping[Watch, Verdict], now: str) -> Step
     yield from insert_rows(store, "late", rows)
 
 
-def _move_on(store: Store, verdicts: Mapping[Watch, Verdict]) -> Steps[None]:
+def _move_on(store: Store, verdicts: Mapping[Watch, Verdict]) -> Queries[None]:
     """Updates or deletes watches. Schedules with the same times share a statement."""
     alike = defaultdict[tuple[str, tuple[str, str, str | None] | None], list[str]](list)
     for old, (_, new) in verdicts.items():
@@ -174,7 +174,7 @@ def _move_on(store: Store, verdicts: Mapping[Watch, Verdict]) -> Steps[None]:
             yield store.query(sql, jobs=jobs, extra=extra, due=times[0], low=times[1], judged=times[2])
 
 
-def add_overdue(store: Store, job_id: str, tick: str, overdue_at: str) -> Steps[None]:
+def add_overdue(store: Store, job_id: str, tick: str, overdue_at: str) -> Queries[None]:
     """Stores that a schedule has become overdue, so that it is reported as a late run is."""
     yield store.query(
         f"insert into {store.prefix}late ({', '.join(Found._fields)}) "
@@ -189,23 +189,23 @@ def add_overdue(store: Store, job_id: str, tick: str, overdue_at: str) -> Steps[
 # Reporting.
 
 
-@transaction(pinned=True, reads=True)
-def unreported(store: Store) -> Steps[list[Found]]:
+@transaction(use_indexes=True, reads=True)
+def unreported(store: Store) -> Queries[list[Found]]:
     """A batch to report. Of many, it picks some at random, so that schedulers share the work."""
     sql = f"select {', '.join(Found._fields)} from {store.prefix}late where reported_at is null limit {5 * REPORTS}"
     rows = yield store.query(sql)
     return [Found(*plain(row)) for row in (CHANCE.sample(rows, REPORTS) if len(rows) > REPORTS else rows)]
 
 
-@transaction(pinned=True, reads=True)
-def schedule_names(store: Store, jobs: Sequence[str]) -> Steps[dict[str, str | None]]:
+@transaction(use_indexes=True, reads=True)
+def schedule_names(store: Store, jobs: Sequence[str]) -> Queries[dict[str, str | None]]:
     p = store.prefix
     sql = f"select id, name from {p}job where id in :jobs union all select job_id, name from {p}ended_schedule where job_id in :jobs"
     return {str(job_id): name for job_id, name in (yield store.query(sql, jobs=jobs))}
 
 
-@transaction(pinned=True)
-def report(store: Store, reports: Sequence[Report]) -> Steps[list[Report]]:
+@transaction(use_indexes=True)
+def report(store: Store, reports: Sequence[Report]) -> Queries[list[Report]]:
     """Submits the alerts and adds the events of those late runs that no other scheduler has reported. Returns these."""
     late, now = f"{store.prefix}late", rfc3339((yield from store.clock()))
     sql = f"select id from {late} where id in :ids and reported_at is null{store.skipping_locked()}"
@@ -222,7 +222,7 @@ def report(store: Store, reports: Sequence[Report]) -> Steps[list[Report]]:
         ids=sorted(mine),
     )
     for alerts in in_batches([each.alert for each in reports if each.alert]):
-        yield from all_or_none(store.submit(alerts)).steps()
+        yield from all_or_none(store.submit(alerts)).queries()
     if runs := [each for each in reports if not each.found.overdue]:  # the check of `expect` adds `job.overdue`
         events = map(_event, runs, (yield from store.numbers(len(runs))), strict=True)
         yield from insert_rows(store, "event", (each._asdict() | {"at": now} for each in events))

@@ -1,10 +1,10 @@
 """The rules of mailboxes that all stores share.
 
-A *mailbox* is a temporary queue for another framework's commands, replies and events (*letters*). A *binding*
+A *mailbox* is a temporary queue for another framework's commands, replies and events. A *binding*
 subscribes it to an exchange. A mailbox exists until its *lease* runs out.
 
-Bindings and letters belong to one lease, which has a random id. A mailbox that is created again gets a new lease. So it
-never inherits a letter, and posting a letter needs no lock on a mailbox. Housekeeping deletes the rows of former
+Bindings and messages belong to one lease, which has a random id. A mailbox that is created again gets a new lease. So it
+never inherits a message, and posting a message needs no lock on a mailbox. Housekeeping deletes the rows of former
 leases.
 """
 
@@ -29,7 +29,7 @@ def check_names(*names: str, bindings: Iterable[Binding] = ()) -> None:
 
 
 def fitting(bindings: Iterable[tuple[str, str]], fits: Callable[[str], bool] | str) -> list[str]:
-    """The leases of the mailboxes that get a letter, each once.
+    """The leases of the mailboxes that get a message, each once.
 
     `bindings` has pairs of a lease and a routing key. `fits` is the routing key to match, or a test for it.
     """

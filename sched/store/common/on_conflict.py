@@ -29,10 +29,10 @@ from rota.sched.store.common.clean_ups import live_clean_ups
 from rota.sched.store.common.debounce import with_deadline
 from rota.sched.store.common.needs.graph import parts_of, pass_on_end
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 
-def take_over(store: Store, job: NewJob, *, repeated: bool) -> Steps[JobRef | NewJob]:
+def take_over(store: Store, job: NewJob, *, repeated: bool) -> Queries[JobRef | NewJob]:
     """Frees the key for a new job, and returns the job to store. Returns a reference instead if it must not be stored.
 
     repeated: an earlier try may have stored the job. Another submit may have replaced it since, and must not be undone.
@@ -62,7 +62,7 @@ def take_over(store: Store, job: NewJob, *, repeated: bool) -> Steps[JobRef | Ne
     return job._replace(policy=replace(job.policy, after=before)) if waits else job
 
 
-def _needs_barrier(store: Store, former: str, replacement: str, runner: str | None) -> Steps[bool]:
+def _needs_barrier(store: Store, former: str, replacement: str, runner: str | None) -> Queries[bool]:
     """Whether a replacement has to wait for more than the runner: for running members or children, or for clean-ups.
 
     These belong to the replaced job, or to one that it had replaced itself. If so, this notes all jobs that still run or
@@ -81,7 +81,7 @@ def _needs_barrier(store: Store, former: str, replacement: str, runner: str | No
     return True
 
 
-def _keeps_events(store: Store, known: str, job: NewJob) -> Steps[bool]:
+def _keeps_events(store: Store, known: str, job: NewJob) -> Queries[bool]:
     """Whether a replacement has to leave a dead job to its redrive. Raises Refused for a live job that it must not cancel.
 
     Only its handler knows whether it has finished with the start signals that it has taken, so no other job may get them.
@@ -98,7 +98,7 @@ def _keeps_events(store: Store, known: str, job: NewJob) -> Steps[bool]:
     return True
 
 
-def _replace(store: Store, known: str, replacement: str) -> Steps[None]:
+def _replace(store: Store, known: str, replacement: str) -> Queries[None]:
     """Cancels a job, and the jobs that were submitted only as its `needs`. No retry or redrive brings these back."""
     parts = yield from parts_of(store, known)
     change = Cancel(*replacing(replacement))
@@ -117,7 +117,7 @@ def _replace(store: Store, known: str, replacement: str) -> Steps[None]:
     yield from pass_on_end(store, [known])
 
 
-def _free(store: Store, job: NewJob, *, repeated: bool) -> Steps[JobRef | str | None]:
+def _free(store: Store, job: NewJob, *, repeated: bool) -> Queries[JobRef | str | None]:
     """Frees the key, and returns the id of the job that is replaced, if any. Returns a reference if the key stays taken."""
     if repeated and (yield from store.jobs_between(IdRange(job.id, job.id))):
         return JobRef(job.id, duplicate=False)

@@ -15,8 +15,8 @@ from collections.abc import Collection, Mapping, Sequence
 
 from rota.sched.base.errors import Refused
 from rota.sched.model.job import NewJob
-from rota.sched.model.order import COUNTED, GAP, LISTED, Head, Place, jobs_between, stuck
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.model.order import COUNTED, GAP, LISTED, Head, LineEntry, jobs_between, stuck
+from rota.sched.store.transaction import Queries, transaction
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.views import Row
 
@@ -30,14 +30,14 @@ _END = 2**63 - 1
 # Submits.
 
 
-def reserve_places(store: Store, jobs: Sequence[NewJob]) -> Steps[list[Place]]:
+def reserve_places(store: Store, jobs: Sequence[NewJob]) -> Queries[list[LineEntry]]:
     """Locks the lines of new jobs until the commit, and returns the jobs' places.
 
     If a job turns out to be a duplicate, its position stays unused.
     """
     ordered = [job for job in _members_first(jobs) if job.order_key is not None]
     places = yield from _at_the_end(
-        store, [Place(job.id, str(job.order_key), 0, job.release_on_dead) for job in ordered]
+        store, [LineEntry(job.id, str(job.order_key), 0, job.release_on_dead) for job in ordered]
     )
     continued = [job.continues for job in ordered if job.continues]
     running = {place.job_id: place for place in (yield from store.places_of(continued))} if continued else {}
@@ -49,7 +49,7 @@ def reserve_places(store: Store, jobs: Sequence[NewJob]) -> Steps[list[Place]]:
     ]
 
 
-def _at_the_end(store: Store, places: Sequence[Place]) -> Steps[list[Place]]:
+def _at_the_end(store: Store, places: Sequence[LineEntry]) -> Queries[list[LineEntry]]:
     left = Counter(place.order_key for place in places)
     last = yield from store.lock_lines({key: number * GAP for key, number in left.items()})
     found = []
@@ -80,7 +80,7 @@ def _members_first(jobs: Sequence[NewJob]) -> list[NewJob]:
 
 def refuse_later_members(
     store: Store, waiters: Collection[str], new: Sequence[NewJob], stored: Collection[str]
-) -> Steps[None]:
+) -> Queries[None]:
     """Raises Refused if a job that is added to the `needs` of a *batch* could itself have to wait for that batch.
 
     Only `ctx.add_members` makes a job wait for one that was submitted later. If the later job is behind it in a line,
@@ -103,14 +103,14 @@ def refuse_later_members(
 # Dead jobs.
 
 
-def is_ahead(store: Store, job_id: str, other: str) -> Steps[bool]:
+def is_ahead(store: Store, job_id: str, other: str) -> Queries[bool]:
     """Whether both jobs are in the same line, and `job_id` is ahead of `other`."""
     places = {place.job_id: place for place in (yield from store.places_of([job_id, other]))}
     mine, its = places.get(job_id), places.get(other)
     return bool(mine and its and mine.order_key == its.order_key and mine.position < its.position)
 
 
-def after_redrive(store: Store, keys: Mapping[str, str]) -> Steps[None]:
+def after_redrive(store: Store, keys: Mapping[str, str]) -> Queries[None]:
     """Puts redriven jobs back into their lines.
 
     A job that still has its place keeps it. A job that left its line when it died goes to the end. But if other jobs
@@ -119,7 +119,7 @@ def after_redrive(store: Store, keys: Mapping[str, str]) -> Steps[None]:
     keys: the order key of each redriven job that has one.
     """
     kept = (yield from store.revive_places(list(keys))) if keys else set()
-    left = [Place(job_id, key, 0, release_on_dead=True) for job_id, key in keys.items() if job_id not in kept]
+    left = [LineEntry(job_id, key, 0, release_on_dead=True) for job_id, key in keys.items() if job_id not in kept]
     needed = {edge.member for edge in (yield from store.edges_to([place.job_id for place in left]))} if left else ()
     for place in (yield from _at_the_end(store, left)) if left else ():
         position = place.position
@@ -132,7 +132,7 @@ def after_redrive(store: Store, keys: Mapping[str, str]) -> Steps[None]:
 # Sweeps.
 
 
-def sweep_lines(store: Store) -> Steps[None]:
+def sweep_lines(store: Store) -> Queries[None]:
     """Deletes empty lines, and restarts lines that are stuck because their note is missing.
 
     A note is missing if someone has deleted a job by hand, or in a store of an earlier release. The sweep also removes a dead
@@ -160,8 +160,8 @@ def sweep_lines(store: Store) -> Steps[None]:
 # Reading.
 
 
-@transaction(reads=True, pinned=True)
-def place_in_line(store: Store, job_id: str) -> Steps[Row | None]:
+@transaction(reads=True, use_indexes=True)
+def place_in_line(store: Store, job_id: str) -> Queries[Row | None]:
     """A job's position in its line, for the field `order` that `Client.get` returns (`JobView`)."""
     for place in (yield from store.places_of([job_id])):
         for first in (yield from store.first_jobs([place.order_key])):
@@ -175,7 +175,7 @@ def place_in_line(store: Store, job_id: str) -> Steps[Row | None]:
     return None
 
 
-def blocked_lines(store: Store) -> Steps[Row]:
+def blocked_lines(store: Store) -> Queries[Row]:
     """The lines that a dead job blocks, for the field `blocked_keys` of the status (`StatusView`)."""
     dead = yield from store.dead_places(COUNTED + 1)
     longest = sorted(dead, key=lambda each: (each[0].position - each[1], each[0].order_key))[:LISTED]
@@ -187,7 +187,7 @@ def blocked_lines(store: Store) -> Steps[Row]:
     return {"count": len(dead), "longest": listed}
 
 
-def stuck_lines(store: Store, heads: Sequence[Head], now: str) -> Steps[list[Row]]:
+def stuck_lines(store: Store, heads: Sequence[Head], now: str) -> Queries[list[Row]]:
     """The lines that have stood still longest, for the field `stuck_keys` of the status (`StatusView`)."""
     found = [(head, *cause) for head in heads if (cause := stuck(head, now))]
     listed: list[Row] = []
@@ -198,5 +198,5 @@ def stuck_lines(store: Store, heads: Sequence[Head], now: str) -> Steps[list[Row
     return listed
 
 
-def _behind(store: Store, place: Place | Head) -> Steps[int]:
+def _behind(store: Store, place: LineEntry | Head) -> Queries[int]:
     return jobs_between(*(yield from store.count_places(place.order_key, place.position, _END)))

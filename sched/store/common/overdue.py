@@ -13,7 +13,7 @@ from rota.sched.model.expect import Expected, expected, overdue_text
 from rota.sched.model.policy import positive
 from rota.sched.store.common.late_runs import add_overdue
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 LISTED = 100
 """`rota status` lists at most this many overdue schedules: those that have been overdue for longest."""
@@ -39,7 +39,7 @@ class Expecting(NamedTuple):
     succeeded_at: str | None
 
 
-def find_overdue(store: Store) -> Steps[list[str]]:
+def find_overdue(store: Store) -> Queries[list[str]]:
     """Checks the schedules that have an `expect`. Returns a line for each that has become overdue, or no longer is."""
     now, last = yield from store.lock_expected()
     found: dict[str, Expected | None] = {}

@@ -12,10 +12,10 @@ from rota.sched.base.ids import new_job_id
 from rota.sched.model.job import NewJob
 from rota.sched.timing.schedule import Once
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 
-def lock_receipt(store: Store, command: str | None) -> Steps[list[Any] | None]:
+def lock_receipt(store: Store, command: str | None) -> Queries[list[Any] | None]:
     """Locks the receipt of the command with this id. Returns its values, or None if it has none."""
     if command is None:
         return None
@@ -24,7 +24,7 @@ def lock_receipt(store: Store, command: str | None) -> Steps[list[Any] | None]:
     return json.loads(known[1]) if known else None
 
 
-def write_receipt(store: Store, command: str | None, *values: object) -> Steps[None]:
+def write_receipt(store: Store, command: str | None, *values: object) -> Queries[None]:
     """Writes a locked receipt. The values take the place of a request's hash, so their JSON has to fit 64 characters."""
     if command is not None:
         yield from store.write_key(_row(command, json.dumps(values).rjust(64)))

@@ -33,16 +33,16 @@ from rota.sched.store.common.receipts import lock_receipt, write_receipt
 from rota.sched.store.common.redrive_rules import choose, comes_later, leave, not_dead
 from rota.sched.store.views import Filter
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
-type Write = Callable[[Sequence[RunKey]], Steps[dict[RunKey, datetime]]]
+type Write = Callable[[Sequence[RunKey]], Queries[dict[RunKey, datetime]]]
 """Redrives or discards the given runs.
 
 Returns those that it has written, each with the time of its discard, or at which it is due again.
 """
 
 
-def redrive(store: Store, which: DeadFilter, how: Redrive, write: Write) -> Steps[DeadResult]:
+def redrive(store: Store, which: DeadFilter, how: Redrive, write: Write) -> Queries[DeadResult]:
     """Redrives one batch of dead runs with `write`."""
     first = None
     if receipt := (yield from lock_receipt(store, how.id)):
@@ -59,7 +59,7 @@ def redrive(store: Store, which: DeadFilter, how: Redrive, write: Write) -> Step
     return batch
 
 
-def discard(store: Store, which: DeadFilter, write: Write) -> Steps[DeadResult]:
+def discard(store: Store, which: DeadFilter, write: Write) -> Queries[DeadResult]:
     """Discards one batch of dead runs with `write`, even if their tick is alive again."""
     batch, _ = yield from _take(store, which, write, None)
     return batch
@@ -67,7 +67,7 @@ def discard(store: Store, which: DeadFilter, write: Write) -> Steps[DeadResult]:
 
 def _take(
     store: Store, which: DeadFilter, write: Write, how: Redrive | None
-) -> Steps[tuple[DeadResult, dict[RunKey, datetime]]]:
+) -> Queries[tuple[DeadResult, dict[RunKey, datetime]]]:
     """Reads a batch, selects runs from it, and writes them. `how` is None for a discard."""
     batch = DeadResult()
     keys = yield from _resolved(store, which, batch)
@@ -110,7 +110,7 @@ def _take(
     return batch, written
 
 
-def _forget(store: Store, key: RunKey, names: Sequence[str], step: str | None) -> Steps[list[RunKey]]:
+def _forget(store: Store, key: RunKey, names: Sequence[str], step: str | None) -> Queries[list[RunKey]]:
     """Deletes the rows that a run repeats from `step`. Returns the dead children that it discards with them."""
     discarded, rows = [], (yield from store.steps_of(key))
     for row in rows:
@@ -122,7 +122,7 @@ def _forget(store: Store, key: RunKey, names: Sequence[str], step: str | None) -
     return discarded
 
 
-def _stopped(store: Store, keys: Sequence[RunKey]) -> Steps[set[RunKey]]:
+def _stopped(store: Store, keys: Sequence[RunKey]) -> Queries[set[RunKey]]:
     """The dead runs whose latest resume has not met a stored call."""
     found = set()
     for key in keys:
@@ -131,7 +131,7 @@ def _stopped(store: Store, keys: Sequence[RunKey]) -> Steps[set[RunKey]]:
     return found
 
 
-def _go_on_by_name(store: Store, key: RunKey) -> Steps[None]:
+def _go_on_by_name(store: Store, key: RunKey) -> Queries[None]:
     latest, now = max((row.number for row in (yield from store.steps_of(key))), default=0), (yield from store.clock())
     note = leaving_out(BY_NAME, latest, met=[])._replace(begun_at=rfc3339(now))
     yield from store.write_wait(key, note, renews=False)
@@ -139,7 +139,7 @@ def _go_on_by_name(store: Store, key: RunKey) -> Steps[None]:
 
 def _redrive_children(
     store: Store, written: dict[RunKey, datetime], which: DeadFilter, how: Redrive, batch: DeadResult
-) -> Steps[None]:
+) -> Queries[None]:
     """Redrives the dead children that redriven runs wait for, at all depths, and reports the jobs below them that stay dead.
 
     They are due with their parent, which is the last run of its batch if there is a rate. So are the other selected jobs below
@@ -160,10 +160,10 @@ def _redrive_children(
         leave(batch, [key], below[key])
 
 
-def _take_along(store: Store, which: DeadFilter, how: Redrive, batch: DeadResult) -> Steps[None]:
+def _take_along(store: Store, which: DeadFilter, how: Redrive, batch: DeadResult) -> Queries[None]:
     rest = which if which.keys else None
     while rest:
-        done = yield from store.redrive(rest, Redrive(how.by, first=how.first, still_wanted=how.still_wanted)).steps()
+        done = yield from store.redrive(rest, Redrive(how.by, first=how.first, still_wanted=how.still_wanted)).queries()
         rest = done.rest
         batch.children += [*done.runs, *done.children]
         batch.discarded += done.discarded
@@ -174,7 +174,7 @@ def _take_along(store: Store, which: DeadFilter, how: Redrive, batch: DeadResult
 
 def _read(
     store: Store, keys: Sequence[RunKey], which: DeadFilter, how: Redrive | None, batch: DeadResult
-) -> Steps[list[DeadRow]]:
+) -> Queries[list[DeadRow]]:
     """The selected dead runs of this batch. Sets `batch.rest`, and refuses the named runs that are not dead."""
     if not which.keys and which.after is None:
         which = yield from _begin(store, which, batch)
@@ -198,7 +198,7 @@ def _read(
     return (yield from _with_all_args(store, rows)) if how and (how.args or how.arg) else rows
 
 
-def _up_to_first_parent(store: Store, rows: Sequence[DeadRow]) -> Steps[Sequence[DeadRow]]:
+def _up_to_first_parent(store: Store, rows: Sequence[DeadRow]) -> Queries[Sequence[DeadRow]]:
     """Ends a batch after a run that has an open call.
 
     The call's timeout counts from when that run is due. So its children must not wait behind the runs that a rate makes due later.
@@ -208,7 +208,7 @@ def _up_to_first_parent(store: Store, rows: Sequence[DeadRow]) -> Steps[Sequence
     return next((rows[: n + 1] for n, row in enumerate(rows) if row.matches and row.key in parents), rows)
 
 
-def _with_all_args(store: Store, rows: Sequence[DeadRow]) -> Steps[list[DeadRow]]:
+def _with_all_args(store: Store, rows: Sequence[DeadRow]) -> Queries[list[DeadRow]]:
     found = list(rows)
     for n, row in enumerate(rows):
         if row.args == LEFT_OUT_JSON:
@@ -217,7 +217,7 @@ def _with_all_args(store: Store, rows: Sequence[DeadRow]) -> Steps[list[DeadRow]
     return found
 
 
-def _resolved(store: Store, which: DeadFilter, batch: DeadResult) -> Steps[list[RunKey]]:
+def _resolved(store: Store, which: DeadFilter, batch: DeadResult) -> Queries[list[RunKey]]:
     """The runs that the user has named for this batch, with full job ids, and without duplicates.
 
     A name that matches no job goes to `batch.left`, which has the skipped runs with their reasons.
@@ -232,7 +232,7 @@ def _resolved(store: Store, which: DeadFilter, batch: DeadResult) -> Steps[list[
     return list(dict.fromkeys(found))
 
 
-def _begin(store: Store, which: DeadFilter, batch: DeadResult) -> Steps[DeadFilter]:
+def _begin(store: Store, which: DeadFilter, batch: DeadResult) -> Queries[DeadFilter]:
     """Checks a filter before its first batch, and counts its runs.
 
     The returned filter skips the runs that die from now on, or else a redrive of failing runs might never end.
@@ -244,7 +244,7 @@ def _begin(store: Store, which: DeadFilter, batch: DeadResult) -> Steps[DeadFilt
     return replace(which, until=min(which.until or now, now))
 
 
-def _check_names(store: Store, which: DeadFilter, *, known: bool) -> Steps[None]:
+def _check_names(store: Store, which: DeadFilter, *, known: bool) -> Queries[None]:
     """Raises NotFound for an unknown queue or handler, unless there are dead runs of it (`known`).
 
     Raises Refused if several apps have the handler and the filter names no queue.

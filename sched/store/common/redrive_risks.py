@@ -17,13 +17,13 @@ from rota.sched.store.common.needs.graph import above, left_of, unfinished_below
 lazy from rota.sched.model.dead import DeadRow, Redrive
 lazy from rota.sched.model.steps import Step
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 FEW = 10
 """A refusal names this many risks, and this many steps or jobs for each."""
 
 
-def risky(store: Store, runs: Sequence[DeadRow], how: Redrive) -> Steps[dict[RunKey, Refusal]]:
+def risky(store: Store, runs: Sequence[DeadRow], how: Redrive) -> Queries[dict[RunKey, Refusal]]:
     """The refusals of these runs. Each counts all risks of its run, because `still_wanted` accepts them all at once."""
     risks, on_dead = (
         defaultdict[RunKey, list[Refusal]](list),
@@ -40,7 +40,7 @@ def risky(store: Store, runs: Sequence[DeadRow], how: Redrive) -> Steps[dict[Run
     return {key: refusal("risky", risks=_listed(own, "; it would also ")) for key, own in texts.items()}
 
 
-def _of_changes(store: Store, run: DeadRow, how: Redrive) -> Steps[list[Refusal]]:
+def _of_changes(store: Store, run: DeadRow, how: Redrive) -> Queries[list[Refusal]]:
     """What a redrive from a step would forget, and what new arguments would meet."""
     rows = yield from store.steps_of(run.key)
     names = {*repeated(rows, how.from_step)} if how.from_step else set()
@@ -57,7 +57,7 @@ def _of_changes(store: Store, run: DeadRow, how: Redrive) -> Steps[list[Refusal]
     return risks
 
 
-def _calls_around(store: Store, runs: set[RunKey]) -> Steps[dict[ChildCall, set[RunKey]]]:
+def _calls_around(store: Store, runs: set[RunKey]) -> Queries[dict[ChildCall, set[RunKey]]]:
     """The calls below and above runs, at all depths, each with its runs. The child of a closed call can run on, so that counts."""
     found, ids = defaultdict[ChildCall, set[RunKey]](set), {key.job_id for key in runs}
     for call in (yield from store.calls_of(sorted(ids))):
@@ -75,7 +75,7 @@ def _calls_around(store: Store, runs: set[RunKey]) -> Steps[dict[ChildCall, set[
     return dict(sorted(found.items()))
 
 
-def _of_call(store: Store, call: ChildCall, keys: Collection[RunKey]) -> Steps[list[tuple[RunKey, Refusal]]]:
+def _of_call(store: Store, call: ChildCall, keys: Collection[RunKey]) -> Queries[list[tuple[RunKey, Refusal]]]:
     """The risks of running the dead jobs below a call, for each run that is above or below it."""
     dead = yield from rows_of(store, "dead", sorted((yield from unfinished_below(store, call.id))))
     if not dead:
@@ -95,7 +95,7 @@ def _of_call(store: Store, call: ChildCall, keys: Collection[RunKey]) -> Steps[l
     return [(key, risk) for key in keys for risk in risks]
 
 
-def _on_dead(store: Store, handlers: Iterable[str]) -> Steps[dict[str, str]]:
+def _on_dead(store: Store, handlers: Iterable[str]) -> Queries[dict[str, str]]:
     """The `on_dead` of each handler that has its own. That of a whole app knows too little of a job to undo it."""
     known = yield from store.known_handlers(sorted({*handlers}))
     own = {name: each.options.get("on_dead", {}).get("own") for name, each in sorted(known.items())}

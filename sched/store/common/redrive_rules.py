@@ -20,12 +20,12 @@ from rota.sched.store.common.order import is_ahead
 from rota.sched.store.common.redrive_risks import risky
 from rota.sched.store.views import Filter, Row
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 
 def choose(
     store: Store, rows: Sequence[DeadRow], which: DeadFilter, how: Redrive | None, batch: DeadResult
-) -> Steps[tuple[dict[RunKey, list[str]], list[RunKey]]]:
+) -> Queries[tuple[dict[RunKey, list[str]], list[RunKey]]]:
     """Puts rows into `batch.runs` up to the limit, or into `batch.left`. A refused run leaves its place to the next one.
 
     Returns the steps that each run repeats, and the runs beyond the limit. `how` is None for a discard.
@@ -46,7 +46,7 @@ def choose(
     return repeats, others
 
 
-def with_refusals(store: Store, runs: Sequence[Row], from_step: str | None = None) -> Steps[list[Row]]:
+def with_refusals(store: Store, runs: Sequence[Row], from_step: str | None = None) -> Queries[list[Row]]:
     """Adds `refusal` and `refusal_kind` to each dead run: why a redrive, plain or `from_step`, would fail now, or None.
 
     Code that offers users a redrive calls this first.
@@ -90,7 +90,7 @@ def not_dead(key: RunKey, place: str | None) -> Refusal:
 
 def _judge(
     store: Store, rows: Sequence[DeadRow], which: DeadFilter, how: Redrive | None, batch: DeadResult
-) -> Steps[None]:
+) -> Queries[None]:
     """Applies the rules that concern only the run and its job. A discard also takes a run whose tick is live or has taken effect."""
     misfits = (yield from _misfits(store, rows, how)) if how else {}
     replaced = (yield from store.replacements({row.job_id for row in rows})) if rows and how else {}
@@ -109,7 +109,7 @@ def _judge(
     batch.runs = [row.key for row in rows if row.key not in batch.left]
 
 
-def _misfits(store: Store, rows: Sequence[DeadRow], how: Redrive) -> Steps[dict[DeadRow, Refusal]]:
+def _misfits(store: Store, rows: Sequence[DeadRow], how: Redrive) -> Queries[dict[DeadRow, Refusal]]:
     """The runs whose handler cannot take their new arguments, with the reason.
 
     Does not check a handler if no worker has announced it, or if several apps have it.
@@ -125,7 +125,7 @@ def _misfits(store: Store, rows: Sequence[DeadRow], how: Redrive) -> Steps[dict[
     return misfits
 
 
-def _leave_to_parents(store: Store, runs: Sequence[RunKey], which: DeadFilter, batch: DeadResult) -> Steps[None]:
+def _leave_to_parents(store: Store, runs: Sequence[RunKey], which: DeadFilter, batch: DeadResult) -> Queries[None]:
     """With new arguments or from a step, only its parent may redrive a job if the request selects both, in any batches.
 
     On its own, the job could get other arguments than its call has, or run just before its parent calls it anew. The client
@@ -142,7 +142,7 @@ def _leave_to_parents(store: Store, runs: Sequence[RunKey], which: DeadFilter, b
         leave(batch, [key], given_up.get(key) or refusal("with_parent", parent=parent.job_id))
 
 
-def comes_later(store: Store, run: RunKey, which: DeadFilter) -> Steps[bool]:
+def comes_later(store: Store, run: RunKey, which: DeadFilter) -> Queries[bool]:
     """Whether a later batch selects a run."""
     for name in (key.job_id for key in which.keys if key.scheduled_for == run.scheduled_for):
         with suppress(Refused):
@@ -154,20 +154,20 @@ def comes_later(store: Store, run: RunKey, which: DeadFilter) -> Steps[bool]:
     return any(row.matches and row.key == run for row in rows)
 
 
-def _leave_unfit(store: Store, batch: DeadResult, how: Redrive, *, named: bool = False) -> Steps[None]:
+def _leave_unfit(store: Store, batch: DeadResult, how: Redrive, *, named: bool = False) -> Queries[None]:
     """Only a user who names a run can want it after its parent has gone on. A filter would take all such runs."""
     for key, why in (yield from unfit_for_redrive(store, set(batch.runs))).items():
         if not (named and how.still_wanted and why.kind == "left_half_done"):
             leave(batch, [key], why)
 
 
-def _leave_risky(store: Store, rows: Sequence[DeadRow], batch: DeadResult, how: Redrive) -> Steps[None]:
+def _leave_risky(store: Store, rows: Sequence[DeadRow], batch: DeadResult, how: Redrive) -> Queries[None]:
     if (chosen := {*batch.runs}) and not how.still_wanted:
         for key, why in (yield from risky(store, [row for row in rows if row.key in chosen], how)).items():
             leave(batch, [key], why)
 
 
-def _steps_to_repeat(store: Store, batch: DeadResult, how: Redrive) -> Steps[dict[RunKey, list[str]]]:
+def _steps_to_repeat(store: Store, batch: DeadResult, how: Redrive) -> Queries[dict[RunKey, list[str]]]:
     """The steps that a redrive from a step repeats in each run. Moves the runs without that step to `batch.left`."""
     found, name = {}, str(how.from_step)
     for key in batch.runs:
@@ -176,7 +176,7 @@ def _steps_to_repeat(store: Store, batch: DeadResult, how: Redrive) -> Steps[dic
     return found
 
 
-def _one_of_each_key(store: Store, batch: DeadResult, lost: FormerKeys, earlier: Earlier) -> Steps[None]:
+def _one_of_each_key(store: Store, batch: DeadResult, lost: FormerKeys, earlier: Earlier) -> Queries[None]:
     """Moves a run to `batch.left` if another job has its idempotency key, and is live or is being redriven.
 
     Sets `batch.keys_back`.

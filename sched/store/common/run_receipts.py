@@ -15,7 +15,7 @@ from rota.sched.base.errors import Refused
 from rota.sched.model.job import JobRef, NewJob
 from rota.sched.model.steps import Signalled
 from rota.sched.store.common.submit import all_or_none, submit_jobs
-from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.transaction import Queries, Transaction, transaction
 from rota.sched.store.views import Filter
 from rota.sched.timing.schedule import Once
 lazy from rota.sched.base.ids import RunKey
@@ -38,7 +38,7 @@ class Receipts(NamedTuple):
     texts: Mapping[str, str]
     first: bool
 
-    def keys(self, store: Store, ids: Sequence[str]) -> Steps[dict[str, str]]:
+    def keys(self, store: Store, ids: Sequence[str]) -> Queries[dict[str, str]]:
         snooze = "" if self.first else (yield from store.read_receipt(self.run, SNOOZE)) or ""
         keys = {}
         for each in ids:
@@ -62,7 +62,7 @@ def submit_once(
     if receipts is None or not (ids := [job.id for job in jobs if job.id in receipts.texts]):
         return submit
 
-    def steps() -> Steps[list[JobRef]]:
+    def queries() -> Queries[list[JobRef]]:
         keys = yield from receipts.keys(store, ids)
         kept = yield from store.keep_receipts(receipts.run, {key: each for each, key in keys.items()}, replace=False)
         earlier = {each: kept[key] for each, key in keys.items() if kept[key] not in {each, _REFUSED}}
@@ -76,7 +76,7 @@ def submit_once(
         }
         if new := [job for job in jobs if job.id not in refs]:
             try:
-                stored = yield from (all_or_none(submit_jobs(store, new, **how)) if refs else submit).steps()
+                stored = yield from (all_or_none(submit_jobs(store, new, **how)) if refs else submit).queries()
             except Refused:  # the handler may catch this, and commit its own transaction
                 unused = {keys[job.id]: _REFUSED for job in new if job.id in keys}
                 yield from store.keep_receipts(receipts.run, unused, replace=True) if unused else ()
@@ -89,7 +89,7 @@ def submit_once(
             refs |= answers
         return [refs[job.id] for job in jobs]
 
-    return replace(submit, steps=steps, single=False)
+    return replace(submit, queries=queries, single=False)
 
 
 def signal_once(store: Store, send: Transaction[Signalled], receipts: Receipts | None) -> Transaction[Signalled]:
@@ -97,18 +97,18 @@ def signal_once(store: Store, send: Transaction[Signalled], receipts: Receipts |
     if receipts is None:
         return send
 
-    def steps() -> Steps[Signalled]:
+    def queries() -> Queries[Signalled]:
         ((own, key),) = (yield from receipts.keys(store, [*receipts.texts])).items()
         if (job := (yield from store.keep_receipts(receipts.run, {key: own}, replace=False))[key]) != own:
             return Signalled(job, duplicate=True)
-        sent = yield from send.steps()
+        sent = yield from send.queries()
         yield from store.keep_receipts(receipts.run, {key: sent.job_id}, replace=True)
         return sent
 
-    return replace(send, steps=steps, single=False)
+    return replace(send, queries=queries, single=False)
 
 
-@transaction(pinned=True)
-def start_afresh(store: Store, run: RunKey, fence: int) -> Steps[None]:
+@transaction(use_indexes=True)
+def start_afresh(store: Store, run: RunKey, fence: int) -> Queries[None]:
     """Makes the receipts of a run so far void."""
     yield from store.keep_receipts(run, {SNOOZE: str(fence)}, replace=True)

@@ -21,7 +21,7 @@ from rota.sched.timing.schedule import Schedule
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.store.common.changes import StoredJob
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 
 def schedule_of(job: NewJob) -> Schedule:
@@ -29,15 +29,15 @@ def schedule_of(job: NewJob) -> Schedule:
     return job.when
 
 
-def end_locked(store: Store, job_id: str, row: StoredJob, cancel: Cancel) -> Steps[None]:
+def end_locked(store: Store, job_id: str, row: StoredJob, cancel: Cancel) -> Queries[None]:
     """Ends a locked schedule, and lets its live runs finish. Cancels those of a paused one: no user could resume them."""
     if row.paused_by is None:
         yield from end_future(store, job_id, row, cancel.why)
     else:
-        yield from store.change(job_id, cancel).steps()
+        yield from store.change(job_id, cancel).queries()
 
 
-def retimed(store: Store, job_id: str, row: StoredJob, job: NewJob, by: str) -> Steps[LockedJob]:
+def retimed(store: Store, job_id: str, row: StoredJob, job: NewJob, by: str) -> Queries[LockedJob]:
     """Gives a locked job the times of the one that is about to replace it, so that the rule for edits applies.
 
     Returns the job as it is then. Raises Exhausted if it would have no further tick.
@@ -48,7 +48,7 @@ def retimed(store: Store, job_id: str, row: StoredJob, job: NewJob, by: str) -> 
     return (yield from LockedJob.of(store, job_id, changed).bound())
 
 
-def continue_at(store: Store, job: NewJob, job_id: str, runs: int, before: LockedJob | None) -> Steps[StoredJob]:
+def continue_at(store: Store, job: NewJob, job_id: str, runs: int, before: LockedJob | None) -> Queries[StoredJob]:
     """Lets a new job count on from `runs`, and go on at the next tick of the job `before`, if it replaces one."""
     row, schedule = (yield from store.lock_job(job_id, None)), schedule_of(job)
     assert row is not None
@@ -72,11 +72,11 @@ def continue_at(store: Store, job: NewJob, job_id: str, runs: int, before: Locke
     return row
 
 
-def memory_of(store: Store, memory: Memory, job_id: str, row: StoredJob) -> Steps[Memory]:
+def memory_of(store: Store, memory: Memory, job_id: str, row: StoredJob) -> Queries[Memory]:
     return memory.of_job(job_id, (yield from stored_bound(store, row.schedule)), row.scheduled_for, row.runs_so_far)
 
 
-def after_end(store: Store, job: NewJob, known: dict[str, Memory], app: str) -> Steps[Memory]:
+def after_end(store: Store, job: NewJob, known: dict[str, Memory], app: str) -> Queries[Memory]:
     """The memory of a schedule whose job is gone. `known` has the stored memories of its name, by app.
 
     The job may have been stored or cancelled without a change of the memory, as by an earlier release. The number of
@@ -100,7 +100,7 @@ def after_end(store: Store, job: NewJob, known: dict[str, Memory], app: str) -> 
     return memory._replace(runs=memory.finally_runs)
 
 
-def _runs_of(store: Store, job_id: str) -> Steps[int]:
+def _runs_of(store: Store, job_id: str) -> Queries[int]:
     """The number of runs of a job that the store still has."""
     which = Filter(job=job_id, limit=None)
     runs = [*(yield from store.rows("run", which)), *(yield from store.rows("dead", which))]

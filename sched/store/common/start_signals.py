@@ -24,9 +24,9 @@ from rota.sched.model.steps import Unread, signalled
 from rota.sched.store.views import Filter
 from rota.sched.timing.schedule import when_from_json
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
-type Submit = Callable[[NewJob], Steps[JobRef | Refused]]
+type Submit = Callable[[NewJob], Queries[JobRef | Refused]]
 
 _SAME = ("queue", "handler", "args", "request", "tenant", "key", "scope", "submitter", "order_key", "release_on_dead")
 """The fields of a job that its start signal carries as they are."""
@@ -43,7 +43,7 @@ def _digest(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
 
-def submit_with_signal(store: Store, job: NewJob, submit: Submit) -> Steps[JobRef | Refused]:
+def submit_with_signal(store: Store, job: NewJob, submit: Submit) -> Queries[JobRef | Refused]:
     """Stores a job unless another has its key, and sends its signal. The caller has locked the key."""
     assert job.signal is not None
     signal = job.signal._replace(key=job.signal.key or job.id, by=job.submitter or "a submit", start=_start(job))
@@ -78,7 +78,7 @@ def submit_with_signal(store: Store, job: NewJob, submit: Submit) -> Steps[JobRe
     return ref
 
 
-def _has_events(store: Store, job_id: str) -> Steps[bool]:
+def _has_events(store: Store, job_id: str) -> Queries[bool]:
     """Whether a job has taken start signals, and is not handing over to its successor."""
     return (yield from store.has_taken_signals(job_id)) and not (yield from store.replacements([job_id]))
 
@@ -88,7 +88,7 @@ def _start(job: NewJob) -> str:
     return json.dumps({name: getattr(job, name) for name in _SAME} | rest, ensure_ascii=False)
 
 
-def _passes_after(store: Store, job_id: str, unread: Unread) -> Steps[str | None]:
+def _passes_after(store: Store, job_id: str, unread: Unread) -> Queries[str | None]:
     """Decides which unread signals leave a job that has ended: those that were sent after a time. None if all stay."""
     which = Filter(jobs=[job_id], limit=1)
     rows = (yield from store.rows("dead", which)) or (yield from store.rows("history", which))
@@ -100,7 +100,7 @@ def _passes_after(store: Store, job_id: str, unread: Unread) -> Steps[str | None
     return None if unread.ignored and outcome != "succeeded" else ""
 
 
-def follow_key(store: Store, job_id: str, submit: Submit) -> Steps[bool]:
+def follow_key(store: Store, job_id: str, submit: Submit) -> Queries[bool]:
     """Passes on the start signals that an ended job has left. Returns whether it has done so."""
     if not (unread := (yield from store.unread_signals(job_id))):
         return False

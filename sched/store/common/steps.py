@@ -19,7 +19,7 @@ from rota.sched.base.storable import loads
 from rota.sched.model.steps import CANCELLED, SHOWN, NewSignal, Signalled, Step, Wait, signalled
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import drop_children
-from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.transaction import Queries, Transaction, transaction
 lazy from rota.sched.model.access import Sender
 lazy from rota.sched.model.approvals import Asking
 lazy from rota.sched.model.job import JobRef, NewJob
@@ -28,19 +28,19 @@ lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.views import Row
 
 
-@transaction(reads=True, pinned=True, single=True, again=True)
-def stored_steps(store: Store, key: RunKey, name: str | None = None) -> Steps[list[Step]]:
+@transaction(reads=True, use_indexes=True, single=True, again=True)
+def stored_steps(store: Store, key: RunKey, name: str | None = None) -> Queries[list[Step]]:
     return (yield from store.steps_of(key, name))
 
 
 @transaction(reads=True, single=True, again=True)
-def has_newer_worker(store: Store, key: RunKey, queue: str) -> Steps[bool]:
+def has_newer_worker(store: Store, key: RunKey, queue: str) -> Queries[bool]:
     """Whether a worker with newer code may have stored a call of a run. One that has not named its queues yet counts."""
     return any(queue in (stats.get("serves") or [queue]) for stats in (yield from store.newer_workers(key)))
 
 
-@transaction(pinned=True)
-def decide(store: Store, key: RunKey, fence: int, wait: Wait, asking: Asking | None = None) -> Steps[Step | None]:
+@transaction(use_indexes=True)
+def decide(store: Store, key: RunKey, fence: int, wait: Wait, asking: Asking | None = None) -> Queries[Step | None]:
     """Begins a wait, or ends it if a signal has come or its time is over.
 
     Returns None if the attempt that `fence` identifies is no longer the run's current one.
@@ -69,7 +69,7 @@ def decide(store: Store, key: RunKey, fence: int, wait: Wait, asking: Asking | N
     return step
 
 
-@transaction(pinned=True)
+@transaction(use_indexes=True)
 def keep_calls(  # noqa: PLR0913 - one request
     store: Store,
     key: RunKey,
@@ -80,7 +80,7 @@ def keep_calls(  # noqa: PLR0913 - one request
     renews: bool = False,
     cancelled: Sequence[str] = (),
     backoff: float | None = None,
-) -> Steps[tuple[str, list[Step]] | None]:
+) -> Queries[tuple[str, list[Step]] | None]:
     """Stores calls and timers. Returns the store's time and the rows, or None as `decide` does.
 
     A row without a `begun_at` begins now. One without a checkpoint keeps that which it has. An ended row never changes.
@@ -123,7 +123,7 @@ def with_signals(
     if not takers:
         return submit
 
-    def steps() -> Steps[list[JobRef]]:
+    def queries() -> Queries[list[JobRef]]:
         if fence is not None:
             yield from store.lock_attempt(jobs[0][0], fence)
         successors = []  # of runs that have just ended. One that still runs is replaced
@@ -133,14 +133,14 @@ def with_signals(
                 successors.append(n)
                 if job.on_conflict == "replace" and (yield from store.has_taken_signals(key.job_id)):
                     yield from store.note_replaced(key.job_id, job.id)  # only the job itself may give these up
-        refs = yield from submit.steps()
+        refs = yield from submit.queries()
         replaced = yield from store.replacements({jobs[n][0].job_id for n in takers})
         for n in takers:
             if not refs[n].duplicate and (n in successors or replaced.get(jobs[n][0].job_id) == refs[n].id):
                 yield from store.move_signals(jobs[n][0], refs[n].id)
         return refs
 
-    return submit.with_steps(steps)
+    return submit.with_queries(queries)
 
 
 def send_signal(
@@ -148,7 +148,7 @@ def send_signal(
 ) -> Transaction[Signalled]:
     """Sends a signal to a job. The transaction raises NotFound, Refused or Conflict if the job cannot get it."""
 
-    def steps() -> Steps[Signalled]:
+    def queries() -> Queries[Signalled]:
         span = id_range(target)
         sees_all = sender is None and store.tenant is None
         by_id = sees_all and span is not None and span.low == target  # try a full id without a search
@@ -162,13 +162,13 @@ def send_signal(
                 break
         return signalled(verdict, job_id, tick, signal)
 
-    return Transaction("signal", steps, pinned=True, single=True)
+    return Transaction("signal", queries, use_indexes=True, single=True)
 
 
 @transaction(reads=True)
 def shown(
     store: Store, job_id: str, ticks: Sequence[str], skip: int = 0
-) -> Steps[tuple[list[Row], list[Row], list[str]]]:
+) -> Queries[tuple[list[Row], list[Row], list[str]]]:
     """The steps and the signals for a job's view, and which of these two lists have earlier rows.
 
     A call that has failed or was cancelled appears as a step. Each list leaves out its latest `skip` stored rows.
@@ -195,7 +195,7 @@ def shown(
     return steps, signals, earlier
 
 
-def _add_requests(store: Store, job_id: str, waits: Sequence[Row]) -> Steps[None]:
+def _add_requests(store: Store, job_id: str, waits: Sequence[Row]) -> Queries[None]:
     """Adds `calls` and `left_aside` to the waits for approvals."""
     rows = {(RunKey(job_id, row["scheduled_for"]), row["step_name"]): row for row in waits}
     for wait in (yield from approval_waits(store, sorted({run for run, _ in rows}))) if rows else ():

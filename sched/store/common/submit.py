@@ -9,7 +9,7 @@ from rota.sched.base.errors import Refused
 from rota.sched.base.sizes import LARGE, divided, weight
 from rota.sched.store.common.calls_by_name import completed, unchecked
 from rota.sched.store.common.order import reserve_places
-from rota.sched.store.transaction import Query, Steps, Transaction
+from rota.sched.store.transaction import Queries, Query, Transaction
 lazy from rota.sched.model.job import JobRef, NewJob
 lazy from rota.sched.store.common.needs.submit import with_members
 lazy from rota.sched.store.common.start_signals import submit_with_signal
@@ -33,11 +33,11 @@ def submit_jobs(
     if not (by_name := unchecked(jobs)):
         return as_given
 
-    def steps() -> Steps[list[JobRef | Refused]]:
+    def queries() -> Queries[list[JobRef | Refused]]:
         whole = yield from completed(store, jobs, by_name)
-        return (yield from (as_given if whole is jobs else submit(whole)).steps())
+        return (yield from (as_given if whole is jobs else submit(whole)).queries())
 
-    return as_given.with_steps(steps)
+    return as_given.with_queries(queries)
 
 
 def _submit(
@@ -57,13 +57,13 @@ def _submit(
     at_once = len(submits) == 1 and everyone is jobs and all(job.on_conflict == "refuse" for job in keyed)
     lines = store if any(job.order_key for job in everyone) else None
 
-    def steps() -> Steps[list[JobRef | Refused]]:
+    def queries() -> Queries[list[JobRef | Refused]]:
         places = (yield from reserve_places(lines, jobs)) if lines else []
         if len(keyed) > 1 and not at_once:
             yield from store.reserve_keys(keyed)
         answers: list[JobRef | Refused] = []
         for submit in submits:
-            answers += yield from submit.steps()
+            answers += yield from submit.queries()
         if lines:
             yield from lines.add_places(places)
         if ordered is jobs:
@@ -71,12 +71,12 @@ def _submit(
         by_id = {job.id: answer for job, answer in zip(ordered, answers, strict=True)}
         return [by_id[job.id] for job in jobs]
 
-    return replace(submits[0], steps=steps, single=submits[0].single and len(submits) == 1 and not lines)
+    return replace(submits[0], queries=queries, single=submits[0].single and len(submits) == 1 and not lines)
 
 
-def submit_one(store: Store, job: NewJob, /, **how: bool) -> Steps[JobRef | Refused]:
+def submit_one(store: Store, job: NewJob, /, **how: bool) -> Queries[JobRef | Refused]:
     """Stores a job without its signal."""
-    return (yield from _submit(store, [job._replace(signal=None)], **how).steps())[0]
+    return (yield from _submit(store, [job._replace(signal=None)], **how).queries())[0]
 
 
 def _with_signals(store: Store, jobs: Sequence[NewJob], **how: bool) -> Transaction[list[JobRef | Refused]]:
@@ -84,7 +84,7 @@ def _with_signals(store: Store, jobs: Sequence[NewJob], **how: bool) -> Transact
     everyone = [each for job in jobs for each in job.family]
     one: Any = partial(submit_one, store, **how)
 
-    def steps() -> Steps[list[JobRef | Refused]]:
+    def queries() -> Queries[list[JobRef | Refused]]:
         if lines := {job.order_key: 0 for job in everyone if job.order_key}:
             yield from store.lock_lines(lines)
         yield from store.reserve_keys([job for job in everyone if job.key is not None])
@@ -93,10 +93,10 @@ def _with_signals(store: Store, jobs: Sequence[NewJob], **how: bool) -> Transact
             answers.append((yield from submit_with_signal(store, job, one) if job.signal else one(job)))  # noqa: PERF401 - it yields
         return answers
 
-    return Transaction("submit", steps, pinned=True)
+    return Transaction("submit", queries, use_indexes=True)
 
 
-def refusals(store: Store, jobs: Sequence[NewJob]) -> Steps[dict[int, Refused]]:
+def refusals(store: Store, jobs: Sequence[NewJob]) -> Queries[dict[int, Refused]]:
     """The jobs that their AMQP users may not submit, by position, with the reason."""
     sent = {n: job for n, job in enumerate(jobs) if job.submitter is not None}
     described = [(str(job.submitter), job.handler, job.queue, job.tenant) for job in sent.values()]
@@ -122,15 +122,15 @@ def in_batches(jobs: Sequence[NewJob]) -> list[Sequence[NewJob]]:
 def all_or_none(submit: Transaction[list[JobRef | Refused]]) -> Transaction[list[JobRef]]:
     """Returns a submit that stores either all jobs or none. If the store rejects a job, it raises the reason."""
 
-    def steps() -> Steps[list[JobRef]]:
+    def queries() -> Queries[list[JobRef]]:
         refs = []
-        for answer in (yield from submit.steps()):
+        for answer in (yield from submit.queries()):
             if isinstance(answer, Refused):
                 raise answer
             refs.append(answer)
         return refs
 
-    return submit.with_steps(steps)
+    return submit.with_queries(queries)
 
 
 def undone_if_refused[T](txn: Transaction[T]) -> Transaction[T]:
@@ -139,10 +139,10 @@ def undone_if_refused[T](txn: Transaction[T]) -> Transaction[T]:
     A handler can then catch the error and continue its transaction.
     """
 
-    def steps() -> Steps[T]:
+    def queries() -> Queries[T]:
         yield Query("savepoint rota_jobs")
         try:
-            value = yield from txn.steps()
+            value = yield from txn.queries()
         except Refused:
             yield Query("rollback to savepoint rota_jobs")
             yield Query("release savepoint rota_jobs")
@@ -150,4 +150,4 @@ def undone_if_refused[T](txn: Transaction[T]) -> Transaction[T]:
         yield Query("release savepoint rota_jobs")
         return value
 
-    return txn.with_steps(steps)
+    return txn.with_queries(queries)

@@ -22,12 +22,12 @@ from rota.sched.base.durations import count_text
 from rota.sched.base.errors import UsageError
 from rota.sched.store.common.calendars import read_calendars
 from rota.sched.store.common.watches import check_soon
-from rota.sched.store.transaction import Steps, Transaction, Work, run_awaited, transaction
+from rota.sched.store.transaction import Queries, SyncOrAsync, Transaction, run_awaited, transaction
 from rota.sched.timing.calendars import Calendar, is_code, of_code
 from rota.sched.timing.plan import due_time
 from rota.sched.timing.recompute import calendar_mark, corrected
 from rota.sched.timing.schedule import Schedule
-lazy from rota.sched.store.protocol import AsyncLink, Store
+lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 
 BATCH = 250
 """The most schedules that one transaction moves."""
@@ -61,16 +61,16 @@ def sweep(store: Store, names: Iterable[str]) -> Generator[Transaction[Any], Any
     return moved
 
 
-async def sweep_all(store: Store, link: AsyncLink) -> list[str]:
+async def sweep_all(store: Store, connection: AsyncStoreConnection) -> list[str]:
     """Sweeps all calendars that are in use, and returns lines for a scheduler's log."""
     lines = []
-    for name in await link.run(transaction(pinned=True, reads=True)(store.used_calendars)()):
-        if moved := await run_awaited(_relay(sweep(store, [name]), link.run)):
+    for name in await connection.run(transaction(use_indexes=True, reads=True)(store.used_calendars)()):
+        if moved := await run_awaited(_relay(sweep(store, [name]), connection.run)):
             lines.append(f"calendar {name}: {count_text(moved, 'schedule has', 'schedules have')} a new next tick")  # noqa: PERF401 - it awaits
     return lines
 
 
-def _relay[T](txns: Generator[Transaction[Any], Any, T], run: Callable[[Transaction[Any]], Any]) -> Work[T]:
+def _relay[T](txns: Generator[Transaction[Any], Any, T], run: Callable[[Transaction[Any]], Any]) -> SyncOrAsync[T]:
     answer = None
     while True:
         try:
@@ -81,7 +81,7 @@ def _relay[T](txns: Generator[Transaction[Any], Any, T], run: Callable[[Transact
         answer = yield run(txn)
 
 
-def _current(store: Store, name: str) -> Steps[Calendar | None]:
+def _current(store: Store, name: str) -> Queries[Calendar | None]:
     """None for a calendar that this process does not know."""
     try:
         return of_code(name) if is_code(name) else (yield from read_calendars(store, [name])).get(name)
@@ -89,8 +89,8 @@ def _current(store: Store, name: str) -> Steps[Calendar | None]:
         return None
 
 
-@transaction(pinned=True, reads=True)
-def _outdated(store: Store, name: str, after: str | None) -> Steps[tuple[Calendar, datetime, list[Cursor]] | None]:
+@transaction(use_indexes=True, reads=True)
+def _outdated(store: Store, name: str, after: str | None) -> Queries[tuple[Calendar, datetime, list[Cursor]] | None]:
     if (calendar := (yield from _current(store, name))) is None:
         return None
     cursors = yield from store.cursors_of(name, calendar_mark(calendar), after, BATCH)
@@ -121,8 +121,8 @@ def _moves(cursors: Sequence[Cursor], calendar: Calendar, now: datetime) -> Iter
             moves, began = [], time.monotonic()
 
 
-@transaction(pinned=True, again=True)
-def _write(store: Store, calendar: Calendar, moves: Sequence[tuple[Cursor, Cursor]]) -> Steps[set[str]]:
+@transaction(use_indexes=True, again=True)
+def _write(store: Store, calendar: Calendar, moves: Sequence[tuple[Cursor, Cursor]]) -> Queries[set[str]]:
     """Writes nothing if the calendar has changed again, because that change has its own sweep."""
     if (yield from _current(store, calendar.name)) != calendar:
         return set()

@@ -13,7 +13,7 @@ from itertools import batched
 from typing import Any, cast
 
 from rota.sched.store.common.find_job import find_job
-from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.transaction import Queries, Transaction, transaction
 lazy from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
 lazy from rota.sched.model.edits import Cancelled, Change
 lazy from rota.sched.model.needs import UNKNOWN
@@ -29,7 +29,7 @@ def of_tenant(store: Store, tenant: str) -> Store:
     return cast("Store", _TenantStore(store, tenant))
 
 
-def visible(store: Store, ids: Iterable[str]) -> Steps[set[str]]:
+def visible(store: Store, ids: Iterable[str]) -> Queries[set[str]]:
     """The ids that a store may show: all, or for a tenant's store those of its tenant's jobs."""
     if store.tenant is None:
         return {*ids}
@@ -40,7 +40,7 @@ def visible(store: Store, ids: Iterable[str]) -> Steps[set[str]]:
 
 
 @transaction(reads=True)
-def without_others(store: Store, view: JobView) -> Steps[JobView]:
+def without_others(store: Store, view: JobView) -> Queries[JobView]:
     """Removes the ids of other tenants' jobs from a job's view. Their numbers stay, because the job waits for them."""
     needs, order = view.needs, view.order
     calls = [step["children"] for step in view.steps if "children" in step]
@@ -78,7 +78,7 @@ class _TenantStore:
         txn: Transaction[Any] = getattr(type(self.whole), name)(self, *args)
         return txn
 
-    def _visible(self, ids: Iterable[str]) -> Steps[set[str]]:
+    def _visible(self, ids: Iterable[str]) -> Queries[set[str]]:
         return visible(cast("Store", self), ids)
 
     def show(self, job: str, tick: str | None = None, past: int = 20) -> Transaction[JobView]:
@@ -88,13 +88,13 @@ class _TenantStore:
         by_id = which.job is not None or which.jobs is not None  # the index of ids is quicker than that of the tenant
         txn = self._call("find", kind, which if by_id else replace(which, tenant=self.tenant))
 
-        def steps() -> Steps[Page]:
-            page: Page = yield from txn.steps()
+        def queries() -> Queries[Page]:
+            page: Page = yield from txn.queries()
             return page._replace(rows=[row for row in page.rows if row.get("tenant", self.tenant) == self.tenant])
 
-        return txn.with_steps(steps)
+        return txn.with_queries(queries)
 
-    def unfit(self, ids: Sequence[str]) -> Steps[dict[str, str]]:
+    def unfit(self, ids: Sequence[str]) -> Queries[dict[str, str]]:
         own = yield from self._visible(ids)
         unfit = (yield from self.whole.unfit(sorted(own))) if own else {}
         return {job: unfit.get(job, UNKNOWN) for job in ids if job in unfit or job not in own}
@@ -106,13 +106,13 @@ class _TenantStore:
         return self._changing(self._call("borrowed_change", target, change))
 
     def _changing(self, txn: Transaction[Any]) -> Transaction[Any]:
-        def steps() -> Steps[Any]:
-            if not isinstance(done := (yield from txn.steps()), Cancelled):
+        def queries() -> Queries[Any]:
+            if not isinstance(done := (yield from txn.queries()), Cancelled):
                 return done
             is_own = (yield from self._visible([*done.children, *done.members])).__contains__
             return replace(done, children=(*filter(is_own, done.children),), members=(*filter(is_own, done.members),))
 
-        return txn.with_steps(steps)
+        return txn.with_queries(queries)
 
     def redrive(self, which: DeadFilter, how: Redrive) -> Transaction[DeadResult]:
         return self._taking(which, self.whole.redrive(replace(which, tenant=self.tenant), how))
@@ -121,10 +121,10 @@ class _TenantStore:
         return self._taking(which, self.whole.discard(replace(which, tenant=self.tenant), why))
 
     def _taking(self, which: DeadFilter, txn: Transaction[DeadResult]) -> Transaction[DeadResult]:
-        def steps() -> Steps[DeadResult]:
+        def queries() -> Queries[DeadResult]:
             if which.job is not None:  # the filter would only select nothing, which shows that the job exists
                 yield from find_job(self.whole, which.job, tenant=self.tenant)
-            done = yield from txn.steps()
+            done = yield from txn.queries()
             left = [key for key in done.left if done.kinds.get(key) != "no_job"]  # these have the user's own text
             own = yield from self._visible(key.job_id for key in (*done.children, *done.discarded, *left))
             for key in (key for key in left if key.job_id not in own):
@@ -133,4 +133,4 @@ class _TenantStore:
             done.discarded = [key for key in done.discarded if key.job_id in own]
             return done
 
-        return txn.with_steps(steps)
+        return txn.with_queries(queries)

@@ -33,12 +33,12 @@ from rota.sched.store.common.receipts import lock_receipt, write_receipt
 from rota.sched.store.common.schedule_jobs import after_end, continue_at, end_locked, memory_of, retimed, schedule_of
 lazy from rota.sched.store.common.changes import StoredJob
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
-type Add = Callable[[list[NewJob]], Steps[list[JobRef | Refused]]]
+type Add = Callable[[list[NewJob]], Queries[list[JobRef | Refused]]]
 
 
-def upsert(store: Store, job: NewJob, named: Iterable[str], add: Add, *, repeated: bool) -> Steps[JobRef | NewJob]:
+def upsert(store: Store, job: NewJob, named: Iterable[str], add: Add, *, repeated: bool) -> Queries[JobRef | NewJob]:
     """Changes the schedule that has the job's name, and returns a reference to it. Returns the job to store if there is none.
 
     named: the ids of the jobs that have had the name in the job's tenant a moment ago.
@@ -74,7 +74,7 @@ def _can_end(job: NewJob) -> bool:
     return schedule.max_runs is not None or schedule.end is not None or bounded_rule
 
 
-def _begin(store: Store, job: NewJob, add: Add) -> Steps[JobRef | NewJob]:
+def _begin(store: Store, job: NewJob, add: Add) -> Queries[JobRef | NewJob]:
     """Stores a schedule whose name has no job, unless it has ended. Returns the job if another submit was faster."""
     name, schedule = str(job.name), schedule_of(job)
     memory = yield from after_end(store, job, (yield from _memories(store, job)), SUBMITTED)
@@ -96,7 +96,7 @@ def _begin(store: Store, job: NewJob, add: Add) -> Steps[JobRef | NewJob]:
     return JobRef(job.id, duplicate=False)
 
 
-def _memories(store: Store, job: NewJob) -> Steps[dict[str, Memory]]:
+def _memories(store: Store, job: NewJob) -> Queries[dict[str, Memory]]:
     """The memories of a name in the job's tenant, and those of apps."""
     name = str(job.name)
     known = memories((yield from store.declarations([name])).get(name))
@@ -107,7 +107,7 @@ def _memories(store: Store, job: NewJob) -> Steps[dict[str, Memory]]:
     return known | memories((yield from store.declarations([name], job.tenant)).get(name))
 
 
-def _remember(store: Store, job: NewJob, job_id: str) -> Steps[None]:
+def _remember(store: Store, job: NewJob, job_id: str) -> Queries[None]:
     """Writes the memory of a schedule that can end, whose job has just got the definition of `job`."""
     if _can_end(job) and (row := (yield from store.lock_job(job_id, None))):
         name, memory = str(job.name), (yield from memory_of(store, Memory(request=job.request), job_id, row))
@@ -117,7 +117,7 @@ def _remember(store: Store, job: NewJob, job_id: str) -> Steps[None]:
             yield from store.write_declarations({name: memories_text({**known, SUBMITTED: memory})}, job.tenant)
 
 
-def _change(store: Store, job_id: str, row: StoredJob, job: NewJob, add: Add) -> Steps[JobRef]:
+def _change(store: Store, job_id: str, row: StoredJob, job: NewJob, add: Add) -> Queries[JobRef]:
     job, by = with_stored_ticks(job, row._asdict()), job.submitter or "a submit"
     if difference(row._asdict(), job) is None:
         return JobRef(job_id, duplicate=True)
@@ -132,5 +132,5 @@ def _change(store: Store, job_id: str, row: StoredJob, job: NewJob, add: Add) ->
         raise ref
     row = yield from continue_at(store, job, job.id, before.place.runs, before)
     if before.row.paused_by is not None:
-        yield from store.change(job.id, Pause(before.row.paused_by, before.row.paused_reason)).steps()
+        yield from store.change(job.id, Pause(before.row.paused_by, before.row.paused_reason)).queries()
     return JobRef(ref.id, duplicate=False, next_ticks=next_ticks(before.old.when, row.scheduled_for, row.runs_left))

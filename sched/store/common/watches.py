@@ -14,13 +14,13 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.model.deadlines import Watch, new_watch
 lazy from rota.sched.model.policy import Policy
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 _PORTION = 100
 """The most rows in one statement."""
 
 
-def insert_rows(store: Store, table: str, rows: Iterable[Mapping[str, Any]]) -> Steps[None]:
+def insert_rows(store: Store, table: str, rows: Iterable[Mapping[str, Any]]) -> Queries[None]:
     for some in batched(rows, _PORTION, strict=False):
         named = [{f"{name}_{n}": value for name, value in row.items()} for n, row in enumerate(some)]
         values = ", ".join(f"({', '.join(f':{name}' for name in row)})" for row in named)
@@ -28,11 +28,11 @@ def insert_rows(store: Store, table: str, rows: Iterable[Mapping[str, Any]]) -> 
         yield store.query(sql, **{name: value for row in named for name, value in row.items()})
 
 
-def add_watches(store: Store, watches: Iterable[Watch | None]) -> Steps[None]:
+def add_watches(store: Store, watches: Iterable[Watch | None]) -> Queries[None]:
     yield from insert_rows(store, "watch", (each._asdict() for each in watches if each))
 
 
-def watch_runs(store: Store, job_id: str, policy: Any, ticks: Sequence[str], now: datetime) -> Steps[None]:
+def watch_runs(store: Store, job_id: str, policy: Any, ticks: Sequence[str], now: datetime) -> Queries[None]:
     """Watches the triggered or backfilled runs of a locked schedule. `policy` is the schedule's."""
     stored = json.dumps(policy)
     if any(watches := [new_watch(job_id, stored, tick, rfc3339(now), extra=True) for tick in ticks]):
@@ -41,7 +41,7 @@ def watch_runs(store: Store, job_id: str, policy: Any, ticks: Sequence[str], now
         yield from add_watches(store, watches)
 
 
-def watch_again(store: Store, job_id: str, old: Policy, new: Policy, tick: datetime, now: datetime) -> Steps[None]:  # noqa: PLR0913, PLR0917 - an edit
+def watch_again(store: Store, job_id: str, old: Policy, new: Policy, tick: datetime, now: datetime) -> Queries[None]:  # noqa: PLR0913, PLR0917 - an edit
     """Has a locked job checked at once, after an edit. `tick` is its next tick.
 
     The update comes first, because it waits for a check that is about to delete the watch.
@@ -65,7 +65,7 @@ def watch_again(store: Store, job_id: str, old: Policy, new: Policy, tick: datet
     )
 
 
-def check_soon(store: Store, moved: Mapping[str, datetime]) -> Steps[None]:
+def check_soon(store: Store, moved: Mapping[str, datetime]) -> Queries[None]:
     """Has schedules checked no later than at the earlier ticks to which their calendar has moved them."""
     if moved:
         sql = f"update {store.prefix}watch set due_at = :at where job_id in :jobs and extra = '' and due_at > :at"

@@ -4,11 +4,11 @@ A store conforms if all tests pass. To run them, write a test module with a fixt
 
     import pytest
     from rota.sched.store.conformance import *
-    from rota.sched.store.conformance import House
+    from rota.sched.store.conformance import Cluster
 
     @pytest.fixture
-    def house(tmp_path):
-        yield House(MyTestbed(tmp_path))
+    def cluster(tmp_path):
+        yield Cluster(MyTestbed(tmp_path))
 
 `Testbed` describes three abilities that the tests need beyond the protocols, so that they never wait: to let time pass,
 to wake the schedulers, and to make a process's last heartbeat old. For readable failures, call
@@ -31,8 +31,8 @@ from rota.sched.store.conformance.events import *
 from rota.sched.store.conformance.held import *
 from rota.sched.store.conformance.limits import *
 from rota.sched.store.conformance.mailboxes import *
-from rota.sched.store.conformance.membership import *
 from rota.sched.store.conformance.names import *
+from rota.sched.store.conformance.nodes import *
 from rota.sched.store.conformance.old_workers import *
 from rota.sched.store.conformance.on_cancel import *
 from rota.sched.store.conformance.on_dead import *

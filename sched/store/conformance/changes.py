@@ -12,130 +12,130 @@ from rota.sched.model.job import JobRef, NewJob
 from rota.sched.model.policy import policy
 from rota.sched.timing.schedule import Misfire, Once, Schedule, When, at, cron, every
 from rota.sched.timing.ticks import jitter_of
-lazy from rota.sched.store.conformance.testbed import House
+lazy from rota.sched.store.conformance.testbed import Cluster
 
 ME = "me@here"
 
 
-def _stored(house: House, when: When, **fields: Any) -> NewJob:
-    job = house.job(when=when, **fields)
-    house.submit(job)
+def _stored(cluster: Cluster, when: When, **fields: Any) -> NewJob:
+    job = cluster.job(when=when, **fields)
+    cluster.submit(job)
     return job
 
 
-def _update(house: House, job: NewJob, when: When | None = None, **words: Any) -> Edited:
+def _update(cluster: Cluster, job: NewJob, when: When | None = None, **words: Any) -> Edited:
     own = {name: words.pop(name) for name in ("args", "version", "reason", "run_now") if name in words}
-    return house.change(job.id, Update(ME, when=when, parts=words, **own))
+    return cluster.change(job.id, Update(ME, when=when, parts=words, **own))
 
 
-def _trigger(house: House, job: NewJob) -> Triggered:
-    return house.change(job.id, Trigger(ME))
+def _trigger(cluster: Cluster, job: NewJob) -> Triggered:
+    return cluster.change(job.id, Trigger(ME))
 
 
-def _end_all(house: House, *dispatches: Any) -> None:
-    begun = house.begin(house.join("worker"), *dispatches)
+def _end_all(cluster: Cluster, *dispatches: Any) -> None:
+    begun = cluster.begin(cluster.join("worker"), *dispatches)
     assert len(begun) == len(dispatches)
-    house.run(house.store.settle([End(b.key, b.fence, "succeeded") for b in begun]))
+    cluster.run(cluster.store.settle([End(b.key, b.fence, "succeeded") for b in begun]))
 
 
 def _at(text: str) -> datetime:
     return datetime.fromisoformat(text)
 
 
-def test_a_changed_schedule_has_its_first_tick_after_now(house: House) -> None:
-    scheduler = house.join()
-    job = _stored(house, every("7d"), name="weekly")
-    house.bed.pass_time(6 * 86_400)
-    done = _update(house, job, every("60s"), reason="more often")
-    now = house.now()
+def test_a_changed_schedule_has_its_first_tick_after_now(cluster: Cluster) -> None:
+    scheduler = cluster.join()
+    job = _stored(cluster, every("7d"), name="weekly")
+    cluster.testbed.pass_time(6 * 86_400)
+    done = _update(cluster, job, every("60s"), reason="more often")
+    now = cluster.now()
     assert (done.changed, done.version, done.runs, done.skipped) == (True, 2, 0, 0)
     assert now < _at(done.next) <= now + timedelta(seconds=60)
-    assert house.claim(scheduler) == []
-    house.bed.pass_time(60)
-    assert len(house.claim(scheduler)) == 1
-    assert house.outcomes(job.id) == []
-    (change,) = house.future(job.id)["changes"]
+    assert cluster.claim(scheduler) == []
+    cluster.testbed.pass_time(60)
+    assert len(cluster.claim(scheduler)) == 1
+    assert cluster.outcomes(job.id) == []
+    (change,) = cluster.future(job.id)["changes"]
     assert [change[name] for name in ("did", "by", "reason", "version")] == ["changed", ME, "more often", 2]
     assert (change["from"], change["to"]) == ({"every": 604_800.0}, {"every": 60.0})
 
 
-def test_an_update_keeps_all_other_fields(house: House) -> None:
-    job = _stored(house, cron("0 2 * * *", tz="Europe/Paris", jitter=30, misfire="skip"), policy=policy(timeout=5))
-    _update(house, job, tz="Europe/Rome", misfire=None, expires=60, args={"n": 2})
-    row = house.future(job.id)
+def test_an_update_keeps_all_other_fields(cluster: Cluster) -> None:
+    job = _stored(cluster, cron("0 2 * * *", tz="Europe/Paris", jitter=30, misfire="skip"), policy=policy(timeout=5))
+    _update(cluster, job, tz="Europe/Rome", misfire=None, expires=60, args={"n": 2})
+    row = cluster.future(job.id)
     assert row["schedule"] == {"cron": "0 2 * * *", "tz": "Europe/Rome", "jitter": 30.0}
     assert (row["policy"], row["args"]) == ({"timeout": 5.0, "expires": 60.0}, {"n": 2})
-    _update(house, job, retry={"attempts": 3, "base": 1})
-    _update(house, job, retry={"attempts": 4})
-    assert house.future(job.id)["policy"]["retry"] == {"attempts": 4, "base": 1.0}
-    _update(house, job, retry={"base": None})
-    assert house.future(job.id)["policy"]["retry"] == {"attempts": 4}
-    _update(house, job, retry={"attempts": None})
-    assert "retry" not in house.future(job.id)["policy"]
-    _update(house, job, retry={"attempts": 2})
-    _update(house, job, retry=None)
-    _update(house, job, every=90)
-    assert house.future(job.id)["schedule"] == {"every": 90.0, "jitter": 30.0}
-    _update(house, job, cron="@daily", timeout=None)
-    row = house.future(job.id)
+    _update(cluster, job, retry={"attempts": 3, "base": 1})
+    _update(cluster, job, retry={"attempts": 4})
+    assert cluster.future(job.id)["policy"]["retry"] == {"attempts": 4, "base": 1.0}
+    _update(cluster, job, retry={"base": None})
+    assert cluster.future(job.id)["policy"]["retry"] == {"attempts": 4}
+    _update(cluster, job, retry={"attempts": None})
+    assert "retry" not in cluster.future(job.id)["policy"]
+    _update(cluster, job, retry={"attempts": 2})
+    _update(cluster, job, retry=None)
+    _update(cluster, job, every=90)
+    assert cluster.future(job.id)["schedule"] == {"every": 90.0, "jitter": 30.0}
+    _update(cluster, job, cron="@daily", timeout=None)
+    row = cluster.future(job.id)
     assert (row["schedule"], row["policy"]) == ({"cron": "@daily", "jitter": 30.0}, {"expires": 60.0})
 
 
-def test_an_update_of_an_old_version_is_refused_with_the_changes_since(house: House) -> None:
-    job = _stored(house, every(60))
-    assert _update(house, job, every=90, version=1, reason="calmer").version == 2
+def test_an_update_of_an_old_version_is_refused_with_the_changes_since(cluster: Cluster) -> None:
+    job = _stored(cluster, every(60))
+    assert _update(cluster, job, every=90, version=1, reason="calmer").version == 2
     with pytest.raises(Conflict, match=r"at version 2, not 1 \(changed by me@here at .*: every\)"):
-        _update(house, job, every=30, version=1)
-    assert house.future(job.id)["schedule"] == {"every": 90.0}
-    assert _update(house, job, every=30, version=2).version == 3
+        _update(cluster, job, every=30, version=1)
+    assert cluster.future(job.id)["schedule"] == {"every": 90.0}
+    assert _update(cluster, job, every=30, version=2).version == 3
 
 
-def test_a_repeated_update_takes_effect_once(house: House) -> None:
-    job = _stored(house, every(3600))
+def test_a_repeated_update_takes_effect_once(cluster: Cluster) -> None:
+    job = _stored(cluster, every(3600))
     update = Update(ME, parts={"every": 60}, version=1, run_now=True)
-    first, again = (house.change(job.id, update) for _ in range(2))
+    first, again = (cluster.change(job.id, update) for _ in range(2))
     assert (first.version, first.run) == (again.version, again.run)
-    assert len(house.shown(job.id).runs) == 1
-    assert _update(house, job, every=60, version=1).changed is False  # there is nothing to change
-    assert house.future(job.id)["version"] == 2
-    assert len(house.future(job.id)["changes"]) == 1
+    assert len(cluster.shown(job.id).runs) == 1
+    assert _update(cluster, job, every=60, version=1).changed is False  # there is nothing to change
+    assert cluster.future(job.id)["version"] == 2
+    assert len(cluster.future(job.id)["changes"]) == 1
 
 
-def test_the_latest_changes_are_kept(house: House) -> None:
-    job = _stored(house, every(60))
+def test_the_latest_changes_are_kept(cluster: Cluster) -> None:
+    job = _stored(cluster, every(60))
     for n in range(25):
-        _update(house, job, every=100 + n)
-    row = house.future(job.id)
+        _update(cluster, job, every=100 + n)
+    row = cluster.future(job.id)
     assert (row["version"], len(row["changes"]), row["changes"][-1]["version"]) == (26, 20, 26)
 
 
-def test_a_due_tick_runs_once_by_the_old_definition(house: House) -> None:
-    scheduler = house.join()
-    job = _stored(house, every(60))
-    house.bed.pass_time(60.5)
-    before = house.future(job.id)["scheduled_for"]
-    done = _update(house, job, every=3600, args={"n": 2})
+def test_a_due_tick_runs_once_by_the_old_definition(cluster: Cluster) -> None:
+    scheduler = cluster.join()
+    job = _stored(cluster, every(60))
+    cluster.testbed.pass_time(60.5)
+    before = cluster.future(job.id)["scheduled_for"]
+    done = _update(cluster, job, every=3600, args={"n": 2})
     assert (done.runs, done.skipped) == (1, 0)
-    (dispatch,) = house.claim(scheduler)
-    assert (dispatch.scheduled_for, house.args_of(dispatch)) == (before, {"n": 1})
-    _end_all(house, dispatch)
-    assert house.claim(scheduler) == []
-    house.bed.pass_time(3600)
-    (dispatch,) = house.claim(scheduler)
-    assert house.args_of(dispatch) == {"n": 2}
+    (dispatch,) = cluster.claim(scheduler)
+    assert (dispatch.scheduled_for, cluster.args_of(dispatch)) == (before, {"n": 1})
+    _end_all(cluster, dispatch)
+    assert cluster.claim(scheduler) == []
+    cluster.testbed.pass_time(3600)
+    (dispatch,) = cluster.claim(scheduler)
+    assert cluster.args_of(dispatch) == {"n": 2}
 
 
-def test_ticks_missed_before_a_change_follow_the_old_misfire_policy(house: House) -> None:
-    scheduler = house.join()
+def test_ticks_missed_before_a_change_follow_the_old_misfire_policy(cluster: Cluster) -> None:
+    scheduler = cluster.join()
     cases: list[tuple[Misfire, int]] = [("run_latest", 1), ("run_all", 20), ("skip", 0)]
     for misfire, runs in cases:
-        job = _stored(house, every(600, misfire=misfire, catchup_limit=20, grace=1))
-        house.bed.pass_time(36_300)
-        assert _update(house, job, every=300).runs == runs
-        assert len(house.claim(scheduler)) == runs
-        assert house.outcomes(job.id) == ["skipped"]
-        assert _at(house.future(job.id)["scheduled_for"]) > house.now()
-        house.cancel(job.id)
+        job = _stored(cluster, every(600, misfire=misfire, catchup_limit=20, grace=1))
+        cluster.testbed.pass_time(36_300)
+        assert _update(cluster, job, every=300).runs == runs
+        assert len(cluster.claim(scheduler)) == runs
+        assert cluster.outcomes(job.id) == ["skipped"]
+        assert _at(cluster.future(job.id)["scheduled_for"]) > cluster.now()
+        cluster.cancel(job.id)
 
 
 def _with_jitter(now: datetime, every_seconds: float, jitter: float) -> tuple[str, Schedule]:
@@ -151,291 +151,291 @@ def _with_jitter(now: datetime, every_seconds: float, jitter: float) -> tuple[st
             return job_id, schedule
 
 
-def test_a_tick_that_waits_for_its_jitter_keeps_its_due_time(house: House) -> None:
-    scheduler = house.join()
+def test_a_tick_that_waits_for_its_jitter_keeps_its_due_time(cluster: Cluster) -> None:
+    scheduler = cluster.join()
     for kind in ({"every": 60.0, "jitter": None, "start": None}, {"cron": "0 0 1 1 *", "jitter": None, "start": None}):
-        job_id, schedule = _with_jitter(house.now(), 1e6, 50_000)
-        job = _stored(house, schedule, id=job_id)
-        row = house.future(job.id)
+        job_id, schedule = _with_jitter(cluster.now(), 1e6, 50_000)
+        job = _stored(cluster, schedule, id=job_id)
+        row = cluster.future(job.id)
         tick, due = _at(row["scheduled_for"]), _at(row["next_run_at"])
         assert due - tick > timedelta(seconds=1000)
-        ahead = (tick - house.now()).total_seconds()
-        house.bed.pass_time(ahead + 600)
-        assert _update(house, job, **kind).runs == 1
-        assert house.claim(scheduler) == []
-        assert house.claim(scheduler) == []
-        (run,) = house.shown(job.id).runs
+        ahead = (tick - cluster.now()).total_seconds()
+        cluster.testbed.pass_time(ahead + 600)
+        assert _update(cluster, job, **kind).runs == 1
+        assert cluster.claim(scheduler) == []
+        assert cluster.claim(scheduler) == []
+        (run,) = cluster.shown(job.id).runs
         assert abs(_at(run["ready_at"]) - _at(run["scheduled_for"]) - (due - tick)).total_seconds() < 0.001
-        house.change(job.id, Pause(ME))
-        house.change(job.id, Resume(ME))
-        assert house.claim(scheduler) + house.claim(scheduler) == []
-        house.change(job.id, Pause(ME))
-        house.bed.pass_time((due - tick).total_seconds())
-        assert house.claim(scheduler) == []
-        house.change(job.id, Resume(ME))
-        first, *caught_up = sorted(d.scheduled_for for d in house.claim(scheduler))
+        cluster.change(job.id, Pause(ME))
+        cluster.change(job.id, Resume(ME))
+        assert cluster.claim(scheduler) + cluster.claim(scheduler) == []
+        cluster.change(job.id, Pause(ME))
+        cluster.testbed.pass_time((due - tick).total_seconds())
+        assert cluster.claim(scheduler) == []
+        cluster.change(job.id, Resume(ME))
+        first, *caught_up = sorted(d.scheduled_for for d in cluster.claim(scheduler))
         assert (first, len(caught_up)) == (run["scheduled_for"], int("every" in kind))
-        house.cancel(job.id)
+        cluster.cancel(job.id)
 
 
-def test_of_all_policies_only_jitter_moves_the_due_time(house: House) -> None:
-    job = _stored(house, every(3600, jitter=600))
-    before = house.future(job.id)
-    _update(house, job, misfire="run_all", catchup_limit=3, grace="5m", overlap="skip")
-    after = house.future(job.id)
+def test_of_all_policies_only_jitter_moves_the_due_time(cluster: Cluster) -> None:
+    job = _stored(cluster, every(3600, jitter=600))
+    before = cluster.future(job.id)
+    _update(cluster, job, misfire="run_all", catchup_limit=3, grace="5m", overlap="skip")
+    after = cluster.future(job.id)
     assert [after[n] for n in ("scheduled_for", "next_run_at")] == [before[n] for n in ("scheduled_for", "next_run_at")]
-    _update(house, job, jitter=None)
-    after = house.future(job.id)
+    _update(cluster, job, jitter=None)
+    after = cluster.future(job.id)
     assert after["scheduled_for"] == before["scheduled_for"] == after["next_run_at"]
 
 
-def test_a_change_to_a_schedule_without_ticks_is_refused(house: House) -> None:
-    job = _stored(house, every(3600))
-    before = house.future(job.id)
+def test_a_change_to_a_schedule_without_ticks_is_refused(cluster: Cluster) -> None:
+    job = _stored(cluster, every(3600))
+    before = cluster.future(job.id)
     with pytest.raises(UsageError, match="never fires"):
-        _update(house, job, end="2020-01-01T00:00:00Z")
+        _update(cluster, job, end="2020-01-01T00:00:00Z")
     with pytest.raises(UsageError, match="has a schedule"):
-        _update(house, job, Once(after=5))
-    assert house.future(job.id) == before
+        _update(cluster, job, Once(after=5))
+    assert cluster.future(job.id) == before
 
 
-def test_a_changed_job_is_a_duplicate_only_of_its_new_definition(house: House) -> None:
+def test_a_changed_job_is_a_duplicate_only_of_its_new_definition(cluster: Cluster) -> None:
     first, same, other = (
-        house.job(when=every(when), name="n", request=request) for when, request in ((60, "a"), (60, "a"), (90, "b"))
+        cluster.job(when=every(when), name="n", request=request) for when, request in ((60, "a"), (60, "a"), (90, "b"))
     )
-    house.submit(first)
+    cluster.submit(first)
     request = Definition("send", "mail", None, '{"n":1}', every(90), policy()).request
-    _update(house, first, every=90)
-    (answer,) = house.submit(house.job(when=every(90), name="n", request=request))
+    _update(cluster, first, every=90)
+    (answer,) = cluster.submit(cluster.job(when=every(90), name="n", request=request))
     assert answer == JobRef(first.id, duplicate=True)
     for each in (same, other):
-        (answer,) = house.submit(each)
+        (answer,) = cluster.submit(each)
         assert "name 'n' belongs to job" in str(answer)
-    assert house.submit(first, repeated=True) == [JobRef(first.id, duplicate=True)]
+    assert cluster.submit(first, repeated=True) == [JobRef(first.id, duplicate=True)]
 
 
-def test_run_now_adds_exactly_one_run(house: House) -> None:
-    scheduler = house.join()
-    job = _stored(house, every(3600))
-    assert _update(house, job, every=60, args={"n": 3}, run_now=True).run
-    (dispatch,) = house.claim(scheduler)
-    assert house.args_of(dispatch) == {"n": 3}
-    assert house.claim(scheduler) == []
+def test_run_now_adds_exactly_one_run(cluster: Cluster) -> None:
+    scheduler = cluster.join()
+    job = _stored(cluster, every(3600))
+    assert _update(cluster, job, every=60, args={"n": 3}, run_now=True).run
+    (dispatch,) = cluster.claim(scheduler)
+    assert cluster.args_of(dispatch) == {"n": 3}
+    assert cluster.claim(scheduler) == []
 
 
-def test_a_one_off_job_can_get_a_new_time_and_new_arguments(house: House) -> None:
-    scheduler = house.join()
-    job = _stored(house, Once(after=3600))
-    moved = _update(house, job, at(datetime(2020, 1, 1, tzinfo=UTC)), args={"n": 5})
+def test_a_one_off_job_can_get_a_new_time_and_new_arguments(cluster: Cluster) -> None:
+    scheduler = cluster.join()
+    job = _stored(cluster, Once(after=3600))
+    moved = _update(cluster, job, at(datetime(2020, 1, 1, tzinfo=UTC)), args={"n": 5})
     assert moved.next == "2020-01-01T00:00:00.000000Z"
-    (dispatch,) = house.claim(scheduler)
-    assert (dispatch.scheduled_for, house.args_of(dispatch)) == (moved.next, {"n": 5})
+    (dispatch,) = cluster.claim(scheduler)
+    assert (dispatch.scheduled_for, cluster.args_of(dispatch)) == (moved.next, {"n": 5})
     with pytest.raises(NotFound, match="no future"):
-        _update(house, job, Once(after=5))
+        _update(cluster, job, Once(after=5))
     with pytest.raises(UsageError, match="runs once"):
-        _update(house, _stored(house, Once(after=60)), misfire="skip")
+        _update(cluster, _stored(cluster, Once(after=60)), misfire="skip")
 
 
-def test_later_ticks_go_to_the_new_queue(house: House) -> None:
+def test_later_ticks_go_to_the_new_queue(cluster: Cluster) -> None:
     """This includes ticks (scheduled times) that have passed, and wait for the job's run in the old queue to end."""
-    scheduler, house.queues = house.join(), ["mail", "slow"]
-    job = _stored(house, every(60, overlap="wait"), name="n")
-    house.bed.pass_time(60.5)
-    (alive,) = house.claim(scheduler)
+    scheduler, cluster.queues = cluster.join(), ["mail", "slow"]
+    job = _stored(cluster, every(60, overlap="wait"), name="n")
+    cluster.testbed.pass_time(60.5)
+    (alive,) = cluster.claim(scheduler)
     for changed in (True, False):
-        house.bed.pass_time(60.5)
-        assert house.claim(scheduler) == []
-        assert _update(house, job, queue="slow").changed == changed
-        assert house.claim(scheduler) == []
-    _end_all(house, alive)
-    (alive,) = house.claim(scheduler)
+        cluster.testbed.pass_time(60.5)
+        assert cluster.claim(scheduler) == []
+        assert _update(cluster, job, queue="slow").changed == changed
+        assert cluster.claim(scheduler) == []
+    _end_all(cluster, alive)
+    (alive,) = cluster.claim(scheduler)
     assert alive.queue == "slow"
-    assert (house.future(job.id)["queue"], house.future(job.id)["changes"][-1]["to"]) == ("slow", {"queue": "slow"})
+    assert (cluster.future(job.id)["queue"], cluster.future(job.id)["changes"][-1]["to"]) == ("slow", {"queue": "slow"})
     request = Definition("send", "slow", None, '{"n":1}', every(60, overlap="wait"), policy()).request
-    assert house.submit(house.job(name="n", when=every(60), request=request)) == [JobRef(job.id, duplicate=True)]
+    assert cluster.submit(cluster.job(name="n", when=every(60), request=request)) == [JobRef(job.id, duplicate=True)]
 
 
-def test_a_due_tick_stays_in_the_old_queue(house: House) -> None:
-    scheduler, house.queues = house.join(), ["mail", "slow"]
-    job = _stored(house, every(60))
-    house.bed.pass_time(60.5)
-    assert _update(house, job, every=3600, queue="slow").runs == 1
-    assert [dispatch.queue for dispatch in house.claim(scheduler)] == ["mail"]
+def test_a_due_tick_stays_in_the_old_queue(cluster: Cluster) -> None:
+    scheduler, cluster.queues = cluster.join(), ["mail", "slow"]
+    job = _stored(cluster, every(60))
+    cluster.testbed.pass_time(60.5)
+    assert _update(cluster, job, every=3600, queue="slow").runs == 1
+    assert [dispatch.queue for dispatch in cluster.claim(scheduler)] == ["mail"]
 
 
-def test_a_job_that_leaves_a_paused_queue_is_due_now(house: House) -> None:
+def test_a_job_that_leaves_a_paused_queue_is_due_now(cluster: Cluster) -> None:
     """Schedulers scan a queue from where they last stopped. In the new queue, that is after the job's old due time."""
-    job = _stored(house, Once(after=60))
-    house.change("mail", Pause(ME, queue=True))
-    house.bed.pass_time(3600)
-    before = house.now()
-    _update(house, job, queue="slow")
-    assert _at(house.future(job.id)["next_run_at"]) >= before
-    assert "slow" in house.open_queues()
+    job = _stored(cluster, Once(after=60))
+    cluster.change("mail", Pause(ME, queue=True))
+    cluster.testbed.pass_time(3600)
+    before = cluster.now()
+    _update(cluster, job, queue="slow")
+    assert _at(cluster.future(job.id)["next_run_at"]) >= before
+    assert "slow" in cluster.open_queues()
 
 
 @pytest.mark.parametrize("queue", [None, 5, "a b", ""])
-def test_an_invalid_queue_name_is_refused(house: House, queue: Any) -> None:
+def test_an_invalid_queue_name_is_refused(cluster: Cluster, queue: Any) -> None:
     with pytest.raises(UsageError, match="queue"):
-        _update(house, _stored(house, every(60)), queue=queue)
+        _update(cluster, _stored(cluster, every(60)), queue=queue)
 
 
 # Pause and resume.
 
 
-def test_a_paused_job_is_not_claimed_and_records_who_paused_it(house: House) -> None:
-    scheduler = house.join()
-    job = _stored(house, every(60))
-    held = house.change(job.id, Pause(ME, "too many"))
+def test_a_paused_job_is_not_claimed_and_records_who_paused_it(cluster: Cluster) -> None:
+    scheduler = cluster.join()
+    job = _stored(cluster, every(60))
+    held = cluster.change(job.id, Pause(ME, "too many"))
     assert (held.changed, held.paused, held.by, held.reason) == (True, True, ME, "too many")
-    again = house.change(job.id, Pause("you@there"))
+    again = cluster.change(job.id, Pause("you@there"))
     assert (again.changed, again.by, again.at) == (False, ME, held.at)
-    house.bed.pass_time(3600)
-    assert house.claim(scheduler) == []
-    assert house.shown(job.id).state == "paused"
-    resumed = house.change(job.id, Resume("you@there", "fewer now"))
+    cluster.testbed.pass_time(3600)
+    assert cluster.claim(scheduler) == []
+    assert cluster.shown(job.id).state == "paused"
+    resumed = cluster.change(job.id, Resume("you@there", "fewer now"))
     assert (resumed.changed, resumed.paused, resumed.by) == (True, False, None)
-    assert house.change(job.id, Resume(ME)).changed is False
-    assert [(c["did"], c["by"], c["reason"]) for c in house.future(job.id)["changes"]] == [
+    assert cluster.change(job.id, Resume(ME)).changed is False
+    assert [(c["did"], c["by"], c["reason"]) for c in cluster.future(job.id)["changes"]] == [
         ("paused", ME, "too many"),
         ("resumed", "you@there", "fewer now"),
     ]
 
 
-def test_ticks_missed_during_a_pause_follow_the_misfire_policy(house: House) -> None:
-    scheduler = house.join()
+def test_ticks_missed_during_a_pause_follow_the_misfire_policy(cluster: Cluster) -> None:
+    scheduler = cluster.join()
     cases: list[tuple[Misfire, int]] = [("run_latest", 1), ("run_earliest", 1), ("run_all", 30), ("skip", 0)]
     for misfire, runs in cases:
-        job = _stored(house, every(60, misfire=misfire, catchup_limit=30, grace=1))
-        house.change(job.id, Pause(ME))
-        house.bed.pass_time(3630)
-        house.change(job.id, Resume(ME))
-        assert len(house.claim(scheduler)) == runs
-        assert "skipped" in house.outcomes(job.id)
-        house.cancel(job.id)
+        job = _stored(cluster, every(60, misfire=misfire, catchup_limit=30, grace=1))
+        cluster.change(job.id, Pause(ME))
+        cluster.testbed.pass_time(3630)
+        cluster.change(job.id, Resume(ME))
+        assert len(cluster.claim(scheduler)) == runs
+        assert "skipped" in cluster.outcomes(job.id)
+        cluster.cancel(job.id)
 
 
-def test_a_paused_one_off_job_runs_after_the_pause(house: House) -> None:
-    scheduler = house.join()
-    job = _stored(house, Once(after=60), policy=policy(expires=30))
-    due = house.future(job.id)["next_run_at"]
-    house.change(job.id, Pause(ME))
-    house.change(job.id, Resume(ME))
-    assert house.future(job.id)["next_run_at"] == due
-    house.change(job.id, Pause(ME))
-    house.bed.pass_time(86_400)
-    assert house.claim(scheduler) == []
-    house.change(job.id, Resume(ME))
-    _end_all(house, *house.claim(scheduler))
-    assert house.outcomes(job.id) == ["succeeded"]
+def test_a_paused_one_off_job_runs_after_the_pause(cluster: Cluster) -> None:
+    scheduler = cluster.join()
+    job = _stored(cluster, Once(after=60), policy=policy(expires=30))
+    due = cluster.future(job.id)["next_run_at"]
+    cluster.change(job.id, Pause(ME))
+    cluster.change(job.id, Resume(ME))
+    assert cluster.future(job.id)["next_run_at"] == due
+    cluster.change(job.id, Pause(ME))
+    cluster.testbed.pass_time(86_400)
+    assert cluster.claim(scheduler) == []
+    cluster.change(job.id, Resume(ME))
+    _end_all(cluster, *cluster.claim(scheduler))
+    assert cluster.outcomes(job.id) == ["succeeded"]
 
 
-def test_changing_a_paused_schedule_skips_the_ticks_of_the_pause(house: House) -> None:
-    scheduler = house.join()
-    job = _stored(house, every(60, misfire="run_all"))
-    house.change(job.id, Pause(ME))
-    house.bed.pass_time(3600)
-    assert _update(house, job, every=3600).runs == 0
-    (past,) = house.shown(job.id).history
+def test_changing_a_paused_schedule_skips_the_ticks_of_the_pause(cluster: Cluster) -> None:
+    scheduler = cluster.join()
+    job = _stored(cluster, every(60, misfire="run_all"))
+    cluster.change(job.id, Pause(ME))
+    cluster.testbed.pass_time(3600)
+    assert _update(cluster, job, every=3600).runs == 0
+    (past,) = cluster.shown(job.id).history
     assert past["outcome"] == "skipped"
     assert "60 ticks" in past["reason"]
     assert "paused when its schedule changed" in past["reason"]
-    assert house.claim(scheduler) == []
-    house.change(job.id, Resume(ME))
-    assert house.claim(scheduler) == []
+    assert cluster.claim(scheduler) == []
+    cluster.change(job.id, Resume(ME))
+    assert cluster.claim(scheduler) == []
 
 
-def test_a_resumed_job_is_due_now_at_the_earliest(house: House) -> None:
+def test_a_resumed_job_is_due_now_at_the_earliest(cluster: Cluster) -> None:
     """Schedulers scan for due jobs from the time at which they last stopped.
 
     If the job kept its due time in the past, only one of their occasional scans from further back would find it.
     """
-    job = _stored(house, Once(after=60))
-    house.change(job.id, Pause(ME))
-    house.bed.pass_time(3600)
-    before = house.now()
-    house.change(job.id, Resume(ME))
-    assert _at(house.future(job.id)["next_run_at"]) >= before
+    job = _stored(cluster, Once(after=60))
+    cluster.change(job.id, Pause(ME))
+    cluster.testbed.pass_time(3600)
+    before = cluster.now()
+    cluster.change(job.id, Resume(ME))
+    assert _at(cluster.future(job.id)["next_run_at"]) >= before
 
 
-def test_a_paused_queue_is_not_claimed_and_the_status_shows_who_paused_it(house: House) -> None:
-    other = house.job()
-    house.submit(house.job(queue="slow"), other)
-    held = house.change("slow", Pause(ME, "the other side is down", queue=True))
+def test_a_paused_queue_is_not_claimed_and_the_status_shows_who_paused_it(cluster: Cluster) -> None:
+    other = cluster.job()
+    cluster.submit(cluster.job(queue="slow"), other)
+    held = cluster.change("slow", Pause(ME, "the other side is down", queue=True))
     assert (held.changed, held.by) == (True, ME)
-    assert house.change("slow", Pause("you@there", queue=True)).by == ME
-    assert house.open_queues() == ["mail"]
-    house.bed.pass_time(3600)
-    status = house.run(house.store.status())
+    assert cluster.change("slow", Pause("you@there", queue=True)).by == ME
+    assert cluster.open_queues() == ["mail"]
+    cluster.testbed.pass_time(3600)
+    status = cluster.run(cluster.store.status())
     assert "stalled" in status.degraded  # because of the other job
-    house.cancel(other.id)
-    assert "stalled" not in house.run(house.store.status()).degraded
-    row = next(q for q in house.run(house.store.status()).queues if q["name"] == "slow")
+    cluster.cancel(other.id)
+    assert "stalled" not in cluster.run(cluster.store.status()).degraded
+    row = next(q for q in cluster.run(cluster.store.status()).queues if q["name"] == "slow")
     assert (row["paused"], row["paused_by"], row["paused_reason"]) == (True, ME, "the other side is down")
-    assert house.change("slow", Resume(ME, queue=True)).changed
-    assert house.change("slow", Resume(ME, queue=True)).changed is False
-    assert house.open_queues() == ["mail", "slow"]
+    assert cluster.change("slow", Resume(ME, queue=True)).changed
+    assert cluster.change("slow", Resume(ME, queue=True)).changed is False
+    assert cluster.open_queues() == ["mail", "slow"]
     with pytest.raises(NotFound, match="queue 'none' is unknown"):
-        house.change("none", Pause(ME, queue=True))
+        cluster.change("none", Pause(ME, queue=True))
 
 
 # Trigger.
 
 
-def test_a_trigger_adds_one_run_and_keeps_the_next_tick(house: House) -> None:
-    scheduler = house.join()
-    job = _stored(house, every(3600))
-    before, trigger = house.future(job.id)["scheduled_for"], Trigger(ME, "requested by phone")
-    done, again = house.change(job.id, trigger), house.change(job.id, trigger)
+def test_a_trigger_adds_one_run_and_keeps_the_next_tick(cluster: Cluster) -> None:
+    scheduler = cluster.join()
+    job = _stored(cluster, every(3600))
+    before, trigger = cluster.future(job.id)["scheduled_for"], Trigger(ME, "requested by phone")
+    done, again = cluster.change(job.id, trigger), cluster.change(job.id, trigger)
     assert done == again
-    (dispatch,) = house.claim(scheduler)
+    (dispatch,) = cluster.claim(scheduler)
     assert RunKey(dispatch.job_id, dispatch.scheduled_for) == done.key
-    _end_all(house, dispatch)
-    row = house.future(job.id)
+    _end_all(cluster, dispatch)
+    row = cluster.future(job.id)
     assert row["scheduled_for"] == before
     assert [(c["did"], c["run"]) for c in row["changes"]] == [("triggered", done.key.scheduled_for)]
 
 
-def test_a_trigger_respects_the_overlap_policy(house: House) -> None:
-    scheduler = house.join()
-    alone, free = _stored(house, every(3600, overlap="skip")), _stored(house, every(3600))
+def test_a_trigger_respects_the_overlap_policy(cluster: Cluster) -> None:
+    scheduler = cluster.join()
+    alone, free = _stored(cluster, every(3600, overlap="skip")), _stored(cluster, every(3600))
     for job in (alone, free):
-        _trigger(house, job)
+        _trigger(cluster, job)
     with pytest.raises(Refused, match="overlap=skip allows no second one"):
-        _trigger(house, alone)
+        _trigger(cluster, alone)
     with pytest.raises(Refused, match="is alive"):
-        _update(house, alone, every=60, run_now=True)
-    assert house.future(alone.id)["schedule"]["every"] == 3600
-    _trigger(house, free)
-    assert len(house.claim(scheduler)) == 3
-    house.bed.pass_time(3600)
-    assert [d.job_id for d in house.claim(scheduler)] == [free.id]
-    assert house.outcomes(alone.id) == ["skipped"]  # the triggered run counts for the overlap policy, too
+        _update(cluster, alone, every=60, run_now=True)
+    assert cluster.future(alone.id)["schedule"]["every"] == 3600
+    _trigger(cluster, free)
+    assert len(cluster.claim(scheduler)) == 3
+    cluster.testbed.pass_time(3600)
+    assert [d.job_id for d in cluster.claim(scheduler)] == [free.id]
+    assert cluster.outcomes(alone.id) == ["skipped"]  # the triggered run counts for the overlap policy, too
 
 
-def test_paused_schedules_can_be_triggered_but_one_off_jobs_cannot(house: House) -> None:
-    scheduler = house.join()
-    job = _stored(house, every(3600))
-    house.change(job.id, Pause(ME))
-    assert _trigger(house, job).paused
-    assert len(house.claim(scheduler)) == 1
-    once = _stored(house, Once(after=60))
+def test_paused_schedules_can_be_triggered_but_one_off_jobs_cannot(cluster: Cluster) -> None:
+    scheduler = cluster.join()
+    job = _stored(cluster, every(3600))
+    cluster.change(job.id, Pause(ME))
+    assert _trigger(cluster, job).paused
+    assert len(cluster.claim(scheduler)) == 1
+    once = _stored(cluster, Once(after=60))
     with pytest.raises(Refused, match="runs once"):
-        _trigger(house, once)
+        _trigger(cluster, once)
     with pytest.raises(Refused, match="runs once"):
-        _update(house, once, args={"n": 2}, run_now=True)
-    assert house.future(once.id)["args"] == {"n": 1}
+        _update(cluster, once, args={"n": 2}, run_now=True)
+    assert cluster.future(once.id)["args"] == {"n": 1}
 
 
-def test_resume_and_trigger_find_a_retrying_job_that_runs_once(house: House) -> None:
-    *_, begun = house.started()
-    house.run(house.store.settle([End(begun.key, begun.fence, "retry", seconds=60)]))
-    done = house.change(begun.key.job_id, Resume(ME))
+def test_resume_and_trigger_find_a_retrying_job_that_runs_once(cluster: Cluster) -> None:
+    *_, begun = cluster.started()
+    cluster.run(cluster.store.settle([End(begun.key, begun.fence, "retry", seconds=60)]))
+    done = cluster.change(begun.key.job_id, Resume(ME))
     assert (done.paused, done.changed) == (False, False)
     with pytest.raises(NotFound, match="rota retry"):
-        house.change(begun.key.job_id, Trigger(ME))
-    house.cancel(begun.key.job_id)
+        cluster.change(begun.key.job_id, Trigger(ME))
+    cluster.cancel(begun.key.job_id)
     with pytest.raises(NotFound):
-        house.change(begun.key.job_id, Resume(ME))
+        cluster.change(begun.key.job_id, Resume(ME))
     with pytest.raises(NotFound):
-        house.change(begun.key.job_id, Trigger(ME))
+        cluster.change(begun.key.job_id, Trigger(ME))

@@ -11,7 +11,7 @@ from rota.sched.model.attempts import Begun, End
 from rota.sched.model.dead import SPARED, DeadFilter, DeadResult, Redrive, cause_of
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import policy
-lazy from rota.sched.store.conformance.testbed import House
+lazy from rota.sched.store.conformance.testbed import Cluster
 lazy from rota.sched.store.views import Row
 
 _ERROR = '{"attempt": 1, "type": "ValueError", "message": "no"}'
@@ -19,28 +19,28 @@ _BY = Redrive("ann@here")
 _LONG_AGO, _FAR_OFF = datetime(2000, 1, 1, tzinfo=UTC), datetime(2200, 1, 1, tzinfo=UTC)
 
 
-def _die(house: House, begun: Begun) -> RunKey:
-    house.run(house.store.settle([End(begun.key, begun.fence, "dead", "broken pipe", error=_ERROR)]))
+def _die(cluster: Cluster, begun: Begun) -> RunKey:
+    cluster.run(cluster.store.settle([End(begun.key, begun.fence, "dead", "broken pipe", error=_ERROR)]))
     return begun.key
 
 
-def _died(house: House) -> RunKey:
-    *_, begun = house.started()
-    return _die(house, begun)
+def _died(cluster: Cluster) -> RunKey:
+    *_, begun = cluster.started()
+    return _die(cluster, begun)
 
 
-def _redrive(house: House, which: DeadFilter, how: Redrive = _BY) -> DeadResult:
-    return house.run(house.store.redrive(which, how))
+def _redrive(cluster: Cluster, which: DeadFilter, how: Redrive = _BY) -> DeadResult:
+    return cluster.run(cluster.store.redrive(which, how))
 
 
-def _dies_again(house: House, key: RunKey) -> None:
-    _redrive(house, DeadFilter(keys=[key]))
-    (again,) = house.claim(house.join())
-    _die(house, house.begin(house.join("worker"), again)[0])
+def _dies_again(cluster: Cluster, key: RunKey) -> None:
+    _redrive(cluster, DeadFilter(keys=[key]))
+    (again,) = cluster.claim(cluster.join())
+    _die(cluster, cluster.begin(cluster.join("worker"), again)[0])
 
 
-def _live(house: House, key: RunKey) -> Row:
-    (run,) = house.shown(key.job_id).runs
+def _live(cluster: Cluster, key: RunKey) -> Row:
+    (run,) = cluster.shown(key.job_id).runs
     return run
 
 
@@ -48,31 +48,31 @@ def _at(text: str) -> datetime:
     return datetime.fromisoformat(text)
 
 
-def test_a_dead_job_is_found_by_its_key_after_the_key_has_expired(house: House) -> None:
-    house.submit(job := house.job(key="invoice-7"))
-    (dispatch,) = house.claim(house.join())
-    _die(house, house.begin(house.join("worker"), dispatch)[0])
-    house.bed.pass_time(8 * 86_400)
-    assert house.run(house.store.show("invoice-7")).id == job.id
+def test_a_dead_job_is_found_by_its_key_after_the_key_has_expired(cluster: Cluster) -> None:
+    cluster.submit(job := cluster.job(key="invoice-7"))
+    (dispatch,) = cluster.claim(cluster.join())
+    _die(cluster, cluster.begin(cluster.join("worker"), dispatch)[0])
+    cluster.testbed.pass_time(8 * 86_400)
+    assert cluster.run(cluster.store.show("invoice-7")).id == job.id
 
 
-def test_a_redriven_run_can_get_new_arguments(house: House) -> None:
-    scheduler, worker, dispatch, begun = house.started()
-    key = _die(house, begun)
-    assert _redrive(house, DeadFilter(keys=[key]), Redrive("ann@here", '{"n": 2}')).runs == [key]
-    assert house.begin(worker, dispatch) == []
-    (again,) = house.claim(scheduler)
-    assert house.args_of(again) == {"n": 2}
-    (second,) = house.begin(worker, again)
+def test_a_redriven_run_can_get_new_arguments(cluster: Cluster) -> None:
+    scheduler, worker, dispatch, begun = cluster.started()
+    key = _die(cluster, begun)
+    assert _redrive(cluster, DeadFilter(keys=[key]), Redrive("ann@here", '{"n": 2}')).runs == [key]
+    assert cluster.begin(worker, dispatch) == []
+    (again,) = cluster.claim(scheduler)
+    assert cluster.args_of(again) == {"n": 2}
+    (second,) = cluster.begin(worker, again)
     assert second.attempt == 1
-    assert house.shown(key.job_id).dead == []
+    assert cluster.shown(key.job_id).dead == []
 
 
-def test_each_redrive_is_recorded_in_the_lineage(house: House) -> None:
-    key = _died(house)
-    _dies_again(house, key)
-    _redrive(house, DeadFilter(keys=[key]), Redrive("bob", '{"n": 2}'))
-    run = _live(house, key)
+def test_each_redrive_is_recorded_in_the_lineage(cluster: Cluster) -> None:
+    key = _died(cluster)
+    _dies_again(cluster, key)
+    _redrive(cluster, DeadFilter(keys=[key]), Redrive("bob", '{"n": 2}'))
+    run = _live(cluster, key)
     first, second = run["lineage"]
     assert run["redrives"] == 2
     assert {k: first[k] for k in ("by", "reason", "attempts")} == {
@@ -85,36 +85,36 @@ def test_each_redrive_is_recorded_in_the_lineage(house: House) -> None:
     assert _at(first["died_at"]) < _at(first["at"]) < _at(second["at"])
 
 
-def test_an_ended_run_keeps_its_lineage(house: House) -> None:
-    key = _died(house)
-    _dies_again(house, key)
-    (dead,) = house.shown(key.job_id).dead
+def test_an_ended_run_keeps_its_lineage(cluster: Cluster) -> None:
+    key = _died(cluster)
+    _dies_again(cluster, key)
+    (dead,) = cluster.shown(key.job_id).dead
     assert (dead["redrives"], dead["attempt"], len(dead["errors"])) == (1, 1, 2)
-    house.run(house.store.discard(DeadFilter(keys=[key]), "discarded by bob"))
-    (past,) = house.shown(key.job_id).history
+    cluster.run(cluster.store.discard(DeadFilter(keys=[key]), "discarded by bob"))
+    (past,) = cluster.shown(key.job_id).history
     assert [each["by"] for each in past["lineage"]] == ["ann@here"]
 
 
-def test_runs_that_reached_max_redrives_stay_dead(house: House) -> None:
-    once, never = _died(house), _died(house)
-    _dies_again(house, once)
-    done = _redrive(house, DeadFilter(queue="mail", max_redrives=1))
+def test_runs_that_reached_max_redrives_stay_dead(cluster: Cluster) -> None:
+    once, never = _died(cluster), _died(cluster)
+    _dies_again(cluster, once)
+    done = _redrive(cluster, DeadFilter(queue="mail", max_redrives=1))
     assert (done.runs, done.left) == ([never], {once: SPARED})
-    assert _redrive(house, DeadFilter(queue="mail", max_redrives=2)).runs == [once]
+    assert _redrive(cluster, DeadFilter(queue="mail", max_redrives=2)).runs == [once]
 
 
-def test_expires_counts_from_the_redrive(house: House) -> None:
-    scheduler, worker = house.join(), house.join("worker")
-    job = house.job(policy=policy(None, None, 60))
-    house.submit(job)
-    (begun,) = house.begin(worker, *house.claim(scheduler))
-    key = _die(house, begun)
-    house.bed.pass_time(3600)
-    _redrive(house, DeadFilter(keys=[key]), Redrive("ann@here", per_second=0.1))
-    run = _live(house, key)
+def test_expires_counts_from_the_redrive(cluster: Cluster) -> None:
+    scheduler, worker = cluster.join(), cluster.join("worker")
+    job = cluster.job(policy=policy(None, None, 60))
+    cluster.submit(job)
+    (begun,) = cluster.begin(worker, *cluster.claim(scheduler))
+    key = _die(cluster, begun)
+    cluster.testbed.pass_time(3600)
+    _redrive(cluster, DeadFilter(keys=[key]), Redrive("ann@here", per_second=0.1))
+    run = _live(cluster, key)
     assert run["due_at"] == run["ready_at"]
-    (again,) = house.claim(scheduler)
-    assert house.begin(worker, again)[0].schedule_lag < 60
+    (again,) = cluster.claim(scheduler)
+    assert cluster.begin(worker, again)[0].schedule_lag < 60
 
 
 @pytest.mark.parametrize(
@@ -134,64 +134,66 @@ def test_expires_counts_from_the_redrive(house: House) -> None:
         (DeadFilter(until=_LONG_AGO), False),
     ],
 )
-def test_a_dry_run_matches_the_same_dead_runs_and_changes_nothing(house: House, which: DeadFilter, found: bool) -> None:
-    key = _died(house)
-    house.submit(house.job(queue="other"))
+def test_a_dry_run_matches_the_same_dead_runs_and_changes_nothing(
+    cluster: Cluster, which: DeadFilter, found: bool
+) -> None:
+    key = _died(cluster)
+    cluster.submit(cluster.job(queue="other"))
     expected = [key] if found else []
     if which.handler == "sent":
         with pytest.raises(NotFound):
-            _redrive(house, which)
+            _redrive(cluster, which)
         return
-    for txn in (house.store.discard(which, "by ann"), house.store.redrive(which, _BY)):
-        assert house.run(replace(txn, dry=True)).runs == expected
-    assert len(house.shown(key.job_id).dead) == 1
-    assert _redrive(house, which).runs == expected
+    for txn in (cluster.store.discard(which, "by ann"), cluster.store.redrive(which, _BY)):
+        assert cluster.run(replace(txn, dry=True)).runs == expected
+    assert len(cluster.shown(key.job_id).dead) == 1
+    assert _redrive(cluster, which).runs == expected
 
 
-def test_a_limit_takes_the_oldest_runs_and_reports_that_more_match(house: House) -> None:
-    first, second = _died(house), _died(house)
-    done = _redrive(house, DeadFilter(queue="mail", limit=1))
+def test_a_limit_takes_the_oldest_runs_and_reports_that_more_match(cluster: Cluster) -> None:
+    first, second = _died(cluster), _died(cluster)
+    done = _redrive(cluster, DeadFilter(queue="mail", limit=1))
     assert (done.runs, done.more) == ([first], True)
-    done = _redrive(house, DeadFilter(queue="mail", limit=1))
+    done = _redrive(cluster, DeadFilter(queue="mail", limit=1))
     assert (done.runs, done.more) == ([second], False)
 
 
-def test_new_arguments_must_fit_the_handler(house: House) -> None:
-    key = _died(house)
+def test_new_arguments_must_fit_the_handler(cluster: Cluster) -> None:
+    key = _died(cluster)
     schema = {"type": "object", "properties": {"n": {"type": "integer"}}, "required": ["n"]}
-    house.run(house.store.announce([HandlerRow("send", "app", "mail", schema)], ["mail"]))
-    done = _redrive(house, DeadFilter(queue="mail"), Redrive("ann@here", "{}"))
+    cluster.run(cluster.store.announce([HandlerRow("send", "app", "mail", schema)], ["mail"]))
+    done = _redrive(cluster, DeadFilter(queue="mail"), Redrive("ann@here", "{}"))
     assert (done.runs, list(done.left), done.misfits) == ([], [key], set(done.left.values()))
     assert "needs the argument 'n'" in done.left[key]
-    assert _redrive(house, DeadFilter(queue="mail"), Redrive("ann@here", '{"n": 2}')).runs == [key]
+    assert _redrive(cluster, DeadFilter(queue="mail"), Redrive("ann@here", '{"n": 2}')).runs == [key]
 
 
-def test_a_redrive_rate_applies_across_batches(house: House) -> None:
-    keys = [_died(house) for _ in range(3)]
+def test_a_redrive_rate_applies_across_batches(cluster: Cluster) -> None:
+    keys = [_died(cluster) for _ in range(3)]
     how = Redrive("ann@here", per_second=0.01)
-    first = _redrive(house, DeadFilter(portion=2), how)
+    first = _redrive(cluster, DeadFilter(portion=2), how)
     assert (first.runs, first.total) == (keys[:2], 3)
     assert first.rest is not None
-    times = [_at(_live(house, key)["ready_at"]) for key in keys[:2]]
-    later = _died(house)
-    assert _redrive(house, first.rest, how).runs == keys[2:]
-    times.append(_at(_live(house, keys[2])["ready_at"]))
+    times = [_at(_live(cluster, key)["ready_at"]) for key in keys[:2]]
+    later = _died(cluster)
+    assert _redrive(cluster, first.rest, how).runs == keys[2:]
+    times.append(_at(_live(cluster, keys[2])["ready_at"]))
     assert [round((b - a).total_seconds(), 3) for a, b in itertools.pairwise(times)] == [100, 100]
-    assert len(house.shown(later.job_id).dead) == 1, "it died after the first batch was read"
+    assert len(cluster.shown(later.job_id).dead) == 1, "it died after the first batch was read"
 
 
-def test_a_run_that_is_not_dead_is_skipped_with_the_reason(house: House) -> None:
+def test_a_run_that_is_not_dead_is_skipped_with_the_reason(cluster: Cluster) -> None:
     def why(key: RunKey) -> str:
-        done = _redrive(house, DeadFilter(keys=[key]))
+        done = _redrive(cluster, DeadFilter(keys=[key]))
         assert done.runs == []
         return done.left[key]
 
-    key = _died(house)
+    key = _died(cluster)
     assert "there is no job" in why(RunKey(new_job_id(), key.scheduled_for))
     assert "there is no such run" in why(RunKey(key.job_id, "2020-01-01T00:00:00.000000Z"))
-    assert _redrive(house, DeadFilter(keys=[key])).runs == [key]
+    assert _redrive(cluster, DeadFilter(keys=[key])).runs == [key]
     assert "it is not dead but waiting" in why(key)
-    house.cancel(key.job_id)
+    cluster.cancel(key.job_id)
     assert "it has ended as cancelled" in why(key)
 
 
@@ -214,20 +216,20 @@ _ODD_REASONS = {
 """Reasons of deaths, each with its cause: the shortened text, with `#` for details, by which dead runs are grouped."""
 
 
-def test_a_cause_with_odd_text_selects_exactly_its_runs(house: House) -> None:
-    house.submit(*(house.job() for _ in _ODD_REASONS))
-    died = dict(zip(_ODD_REASONS, house.begin(house.join("worker"), *house.claim(house.join())), strict=True))
-    house.run(house.store.settle([End(run.key, run.fence, "dead", reason) for reason, run in died.items()]))
+def test_a_cause_with_odd_text_selects_exactly_its_runs(cluster: Cluster) -> None:
+    cluster.submit(*(cluster.job() for _ in _ODD_REASONS))
+    died = dict(zip(_ODD_REASONS, cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join())), strict=True))
+    cluster.run(cluster.store.settle([End(run.key, run.fence, "dead", reason) for reason, run in died.items()]))
     assert {reason: cause_of(reason) for reason in _ODD_REASONS} == _ODD_REASONS
-    assert {row["cause"] for row in house.find("cause")} == set(_ODD_REASONS.values())
+    assert {row["cause"] for row in cluster.find("cause")} == set(_ODD_REASONS.values())
     for cause in sorted(set(_ODD_REASONS.values())):
         mine = sorted(run.key for reason, run in died.items() if _ODD_REASONS[reason] == cause)
-        assert sorted(_redrive(house, DeadFilter(cause=cause)).runs) == mine, cause
+        assert sorted(_redrive(cluster, DeadFilter(cause=cause)).runs) == mine, cause
 
 
-def test_history_keeps_who_discarded_a_run_and_its_cause_of_death(house: House) -> None:
-    key = _died(house)
-    assert house.run(house.store.discard(DeadFilter(keys=[key]), "discarded by bob: too late")).runs == [key]
-    (past,) = house.shown(key.job_id).history
+def test_history_keeps_who_discarded_a_run_and_its_cause_of_death(cluster: Cluster) -> None:
+    key = _died(cluster)
+    assert cluster.run(cluster.store.discard(DeadFilter(keys=[key]), "discarded by bob: too late")).runs == [key]
+    (past,) = cluster.shown(key.job_id).history
     assert (past["outcome"], past["reason"]) == ("discarded", "discarded by bob: too late; it died of: broken pipe")
-    assert house.shown(key.job_id).dead == []
+    assert cluster.shown(key.job_id).dead == []

@@ -28,7 +28,7 @@ from rota.sched.model.limits.gates import stored_key
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.request import args_text
 from rota.sched.timing.schedule import Schedule, every
-lazy from rota.sched.store.conformance.testbed import House
+lazy from rota.sched.store.conformance.testbed import Cluster
 lazy from rota.sched.store.views import Row
 
 _ERROR = '{"attempt": 1, "type": "ValueError", "message": "no"}'
@@ -37,39 +37,39 @@ _ERROR = '{"attempt": 1, "type": "ValueError", "message": "no"}'
 class _Gate:
     """A handler with a limit, a scheduler and a worker."""
 
-    def __init__(self, house: House, limit: Limit | None = None) -> None:
-        self.house = house
-        self.scheduler, self.worker = house.join(), house.join("worker")
+    def __init__(self, cluster: Cluster, limit: Limit | None = None) -> None:
+        self.cluster = cluster
+        self.scheduler, self.worker = cluster.join(), cluster.join("worker")
         if limit is not None:
             self.announce(limit)
 
     def announce(self, limit: Limit | None) -> None:
         options = {"limit": {"name": limit.name, **limit.rules()}} if limit else {}
-        self.house.run(self.house.store.announce([HandlerRow("send", "app", "mail", {}, options)], ["mail"]))
+        self.cluster.run(self.cluster.store.announce([HandlerRow("send", "app", "mail", {}, options)], ["mail"]))
         self.change(EnforceLimits())
 
     def change(self, change: LimitChange | None = None) -> dict[str, Row]:
         """Changes a limit. Returns all limits by name."""
         if change is not None:
-            self.house.run(self.house.store.limits(change))
-        return {row["name"]: row for row in self.house.run(self.house.store.limits())}
+            self.cluster.run(self.cluster.store.limits(change))
+        return {row["name"]: row for row in self.cluster.run(self.cluster.store.limits())}
 
     def submit(self, *keys: int, **job: Any) -> None:
         """Submits a job for each key, in this order."""
         for key in keys:
-            self.house.submit(self.house.job(args=f'{{"n":{key}}}', **job))
+            self.cluster.submit(self.cluster.job(args=f'{{"n":{key}}}', **job))
 
     def claim(self) -> list[Dispatch]:
-        return self.house.claim(self.scheduler)
+        return self.cluster.claim(self.scheduler)
 
     def begin(self) -> list[Begun]:
         """Claims and begins all runs that their limits allow."""
         dispatches = self.claim()
-        return self.house.begin(self.worker, *dispatches) if dispatches else []
+        return self.cluster.begin(self.worker, *dispatches) if dispatches else []
 
     def end(self, *begun: Begun, **how: Any) -> None:
         ends = [End(run.key, run.fence, **{"kind": "succeeded", **how}) for run in begun]
-        assert self.house.run(self.house.store.settle(ends)) == {}
+        assert self.cluster.run(self.cluster.store.settle(ends)) == {}
 
     def keys(self, number: int) -> list[str]:
         """The keys of the next runs, which run one after the other."""
@@ -81,11 +81,11 @@ class _Gate:
         return found
 
     def states(self) -> Counter[str]:
-        return Counter(row["state"] for row in self.house.find("run", limit=None))
+        return Counter(row["state"] for row in self.cluster.find("run", limit=None))
 
 
-def test_runs_are_held_until_their_limit_has_room(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=2))
+def test_runs_are_held_until_their_limit_has_room(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=2))
     gate.submit(*range(5))
     begun = gate.begin()
     assert (len(begun), gate.states()) == (2, Counter(running=2, held=3))
@@ -94,27 +94,27 @@ def test_runs_are_held_until_their_limit_has_room(house: House) -> None:
     assert (row["active"], row["held"], row["handlers"], row["rules"]) == (2, 3, ["send"], "2 running")
     gate.end(begun[0])
     assert len(gate.begin()) == 1
-    assert house.run(house.store.status()).runs["held"] == 2
-    other = house.job(handler="other")
-    house.submit(other)
+    assert cluster.run(cluster.store.status()).runs["held"] == 2
+    other = cluster.job(handler="other")
+    cluster.submit(other)
     assert [dispatch.job_id for dispatch in gate.claim()] == [other.id]
 
 
-def test_a_run_that_is_published_takes_a_slot(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=2))
+def test_a_run_that_is_published_takes_a_slot(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=2))
     gate.submit(*range(4))
     assert len(gate.claim()) == 2
     assert gate.claim() == []
 
 
-def test_a_retry_gives_up_its_slot_and_waits_for_another_one(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=1))
+def test_a_retry_gives_up_its_slot_and_waits_for_another_one(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=1))
     gate.submit(1, 2)
     (first,) = gate.begin()
     assert first.limited
     gate.end(first, kind="retry", seconds=60, error=_ERROR, redispatch=True)
     (second,) = gate.begin()
-    house.bed.pass_time(61)
+    cluster.testbed.pass_time(61)
     assert gate.claim() == []
     assert gate.states() == Counter(running=1, held=1)
     gate.end(second)
@@ -122,8 +122,8 @@ def test_a_retry_gives_up_its_slot_and_waits_for_another_one(house: House) -> No
     assert (again.key, again.attempt) == (first.key, 2)
 
 
-def test_keys_take_turns(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=1, key="n"))
+def test_keys_take_turns(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=1, key="n"))
     gate.submit(1, 1, 1, 1, 2, 2, 3)
     assert gate.keys(7) == ["1", "2", "3", "1", "2", "1", "1"]
 
@@ -148,52 +148,52 @@ _ODD_KEYS: list[tuple[Any, str]] = [
 """Values of the argument `n`, each with the text that a store must use as its key."""
 
 
-def test_odd_values_have_the_same_keys_in_every_store(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=1, key="n"))
-    jobs, keys = [house.job(args=args_text({"n": value})) for value, _ in _ODD_KEYS], [key for _, key in _ODD_KEYS]
-    house.submit(*jobs)
+def test_odd_values_have_the_same_keys_in_every_store(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=1, key="n"))
+    jobs, keys = [cluster.job(args=args_text({"n": value})) for value, _ in _ODD_KEYS], [key for _, key in _ODD_KEYS]
+    cluster.submit(*jobs)
     gate.claim()
-    stored = {row["job_id"]: row["limits"] for row in house.find("run")}
+    stored = {row["job_id"]: row["limits"] for row in cluster.find("run")}
     assert [stored[job.id] for job in jobs] == [["mail", ["stripe", key]] for key in keys]
     limit = StoredLimit("stripe", code={"key": "n"})
     assert [limit.key_of(None, job.args) for job in jobs] == keys
 
 
-def test_the_key_tenant_is_the_argument_of_that_name_or_else_the_jobs_tenant(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=1, key="tenant"))
+def test_the_key_tenant_is_the_argument_of_that_name_or_else_the_jobs_tenant(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=1, key="tenant"))
     gate.change(SetLimit("queue:mail", running=9))
     arguments: list[dict[str, Any]] = [{"tenant": "acme"}, {"tenant": None}, {}]
-    jobs = [house.job(args=args_text(args), tenant="own") for args in arguments]
-    house.submit(*jobs)
+    jobs = [cluster.job(args=args_text(args), tenant="own") for args in arguments]
+    cluster.submit(*jobs)
     gate.claim()
-    stored = {row["job_id"]: row["limits"][1:] for row in house.find("run")}
+    stored = {row["job_id"]: row["limits"][1:] for row in cluster.find("run")}
     assert [stored[job.id] for job in jobs] == [
         [["stripe", key], ["queue:mail", "own"]] for key in ("acme", "own", "own")
     ]
 
 
-def test_a_rule_for_an_odd_key_applies_to_that_key_alone(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", key="n", each=Each(running=1)))
+def test_a_rule_for_an_odd_key_applies_to_that_key_alone(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", key="n", each=Each(running=1)))
     gate.change(SetLimit("stripe", key='a"b', running=3))
-    house.submit(*(house.job(args=args_text({"n": key})) for key in ('a"b', "a_b", "A_b") * 4))
+    cluster.submit(*(cluster.job(args=args_text({"n": key})) for key in ('a"b', "a_b", "A_b") * 4))
     assert Counter(json.loads(run.args)["n"] for run in gate.begin()) == {'a"b': 3, "a_b": 1, "A_b": 1}
 
 
 @pytest.mark.parametrize("start", ["x" * 60, "CORP\\" * 400, "\x01" * 30], ids=["plain", "long", "escaped"])
-def test_keys_that_begin_alike_are_different_keys(house: House, start: str) -> None:
-    gate = _Gate(house, Limit("stripe", key="n", each=Each(running=1)))
+def test_keys_that_begin_alike_are_different_keys(cluster: Cluster, start: str) -> None:
+    gate = _Gate(cluster, Limit("stripe", key="n", each=Each(running=1)))
     gate.change(SetLimit("stripe", key=start, running=2))
     gate.change(SetLimit("stripe", key=f"{start}a", running=3))
     gate.change(SetLimit("stripe", key=stored_key(f"{start}b"), running=4))
     gate.change(SetLimit("stripe", key=f"{start}c", running=5))
     gate.change(UnsetLimit("stripe", key=f"{start}c"))
-    house.submit(*(house.job(args=args_text({"n": start + end})) for end in ("", "a", "b", "c", "A", "a ") * 5))
+    cluster.submit(*(cluster.job(args=args_text({"n": start + end})) for end in ("", "a", "b", "c", "A", "a ") * 5))
     started = Counter(json.loads(run.args)["n"].removeprefix(start) for run in gate.begin())
     assert started == {"": 2, "a": 3, "b": 4, "c": 1, "A": 1, "a ": 1}
 
 
-def test_an_error_names_only_a_few_of_many_limits(house: House) -> None:
-    gate = _Gate(house)
+def test_an_error_names_only_a_few_of_many_limits(cluster: Cluster) -> None:
+    gate = _Gate(cluster)
     for n in range(12):
         gate.change(SetLimit(f"tenant:t{n}", running=1))
     with pytest.raises(NotFound, match="and more") as caught:
@@ -201,40 +201,40 @@ def test_an_error_names_only_a_few_of_many_limits(house: House) -> None:
     assert str(caught.value).count("tenant:t") == 10
 
 
-def test_a_key_with_the_longest_text_passes_limits_with_the_longest_names(house: House) -> None:
+def test_a_key_with_the_longest_text_passes_limits_with_the_longest_names(cluster: Cluster) -> None:
     name = "n" * 100
-    gate = _Gate(house, Limit(name, running=1, key="n"))
-    house.submit(house.job(args=args_text({"n": "\x01" * 60}), queue=name, tenant=name))
+    gate = _Gate(cluster, Limit(name, running=1, key="n"))
+    cluster.submit(cluster.job(args=args_text({"n": "\x01" * 60}), queue=name, tenant=name))
     gate.change(SetLimit(f"queue:{name}", running=1))
     gate.change(SetLimit(f"tenant:{name}", running=1))
     assert len(gate.begin()) == 1
 
 
-def test_a_key_is_not_taken_for_the_limit_of_a_job(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=1, key="n"))
-    house.submit(house.job(args='{"n":"job:7"}'))
+def test_a_key_is_not_taken_for_the_limit_of_a_job(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=1, key="n"))
+    cluster.submit(cluster.job(args='{"n":"job:7"}'))
     gate.begin()
     gate.change(SetLimit("stripe", running=2))
-    assert [row["limits"] for row in house.find("run")] == [["mail", ["stripe", "job:7"]]]
+    assert [row["limits"] for row in cluster.find("run")] == [["mail", ["stripe", "job:7"]]]
 
 
-def test_a_key_with_a_weight_has_several_runs_in_its_turn(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=1, key="n"))
+def test_a_key_with_a_weight_has_several_runs_in_its_turn(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=1, key="n"))
     gate.change(SetLimit("stripe", key="2", weight=2))
     gate.submit(1, 1, 1, 2, 2, 2, 2)
     assert gate.keys(7) == ["1", "2", "2", "1", "2", "2", "1"]
 
 
-def test_each_key_can_have_a_limit(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=4, key="n", each=Each(running=1)))
+def test_each_key_can_have_a_limit(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=4, key="n", each=Each(running=1)))
     gate.submit(1, 1, 1, 2, 3)
     assert len(gate.begin()) == 3
     gate.change(SetLimit("stripe", key="1", running=2))
     assert len(gate.begin()) == 1
 
 
-def test_a_tenant_and_a_queue_can_have_limits(house: House) -> None:
-    gate = _Gate(house)
+def test_a_tenant_and_a_queue_can_have_limits(cluster: Cluster) -> None:
+    gate = _Gate(cluster)
     gate.change(SetLimit("tenant:acme", running=1))
     gate.change(SetLimit("queue:mail", running=3))
     gate.submit(1, 2, 3, tenant="acme")
@@ -246,70 +246,70 @@ def test_a_tenant_and_a_queue_can_have_limits(house: House) -> None:
     assert set(gate.change()) == {"tenant:acme"}
 
 
-def test_a_rate_delays_starts(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", rate="1/h"))
+def test_a_rate_delays_starts(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", rate="1/h"))
     gate.submit(*range(5))
     assert len(gate.begin()) == 1
     assert gate.claim() == []
-    house.bed.pass_time(3600.0)
+    cluster.testbed.pass_time(3600.0)
     assert len(gate.claim()) == 1  # no worker begins it
-    house.bed.pass_time(36_000.0)
+    cluster.testbed.pass_time(36_000.0)
     assert gate.claim() == []
     assert gate.states() == Counter(running=1, waiting=1, held=3)
 
 
-def test_a_slow_rate_for_each_key_counts_from_the_latest_start_of_that_key(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", key="n", each=Each(rate="1/h")))
+def test_a_slow_rate_for_each_key_counts_from_the_latest_start_of_that_key(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", key="n", each=Each(rate="1/h")))
     gate.submit(1, 2, 3, 1, 2, 3)
     assert len(gate.begin()) == 3
     assert gate.claim() == []
     gate.change(SetLimit("stripe", key="1", rate="1/d"))
-    house.bed.pass_time(3601.0)
-    house.keep_house()
+    cluster.testbed.pass_time(3601.0)
+    cluster.run_housekeeping()
     assert len(gate.begin()) == 2
 
 
-def test_a_paused_limit_takes_back_what_has_not_begun(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=2))
+def test_a_paused_limit_takes_back_what_has_not_begun(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=2))
     gate.submit(1, 2, 3)
     published = gate.claim()
-    (begun,) = house.begin(gate.worker, published[0])
+    (begun,) = cluster.begin(gate.worker, published[0])
     row = gate.change(PauseLimit("stripe", 60.0, "ann@here", "too many"))["stripe"]
     assert (row["paused_by"], row["paused_reason"]) == ("ann@here", "too many")
-    assert house.begin(gate.worker, published[1]) == []
+    assert cluster.begin(gate.worker, published[1]) == []
     gate.end(begun)
     assert gate.claim() == []
     assert gate.states() == Counter(held=2)
-    house.bed.pass_time(61)
+    cluster.testbed.pass_time(61)
     assert len(gate.begin()) == 2
 
 
-def test_a_limit_can_be_paused_until_it_is_resumed(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=2))
+def test_a_limit_can_be_paused_until_it_is_resumed(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=2))
     gate.change(PauseLimit("stripe", None, "ann@here"))
     gate.submit(1)
-    house.bed.pass_time(86_400)
+    cluster.testbed.pass_time(86_400)
     assert gate.claim() == []
     assert [gate.change()["stripe"][name] for name in ("paused", "paused_until")] == [True, None]
     gate.change(PauseLimit("stripe", 0, "ann@here"))
     assert len(gate.claim()) == 1
 
 
-def test_a_new_limit_applies_to_runs_that_are_already_published(house: House) -> None:
-    gate = _Gate(house)
+def test_a_new_limit_applies_to_runs_that_are_already_published(cluster: Cluster) -> None:
+    gate = _Gate(cluster)
     gate.submit(1, 2, 3)
     published = gate.claim()
     assert len(published) == 3
     gate.announce(Limit("stripe", running=1))
-    assert house.begin(gate.worker, *published) == []
+    assert cluster.begin(gate.worker, *published) == []
     assert len(gate.begin()) == 1
     gate.announce(None)
     assert gate.change() == {}
     assert len(gate.begin()) == 2
 
 
-def test_held_runs_pass_limits_that_have_changed(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=1))
+def test_held_runs_pass_limits_that_have_changed(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=1))
     gate.submit(1, 2, 3, 4, tenant="acme")
     (begun,) = gate.begin()
     gate.announce(Limit("stripe-api", running=2))
@@ -322,32 +322,32 @@ def test_held_runs_pass_limits_that_have_changed(house: House) -> None:
     assert set(gate.change()) == {"stripe-api", "tenant:acme"}
 
 
-def test_a_retry_passes_a_limit_that_is_newer_than_its_run(house: House) -> None:
-    gate = _Gate(house)
+def test_a_retry_passes_a_limit_that_is_newer_than_its_run(cluster: Cluster) -> None:
+    gate = _Gate(cluster)
     gate.submit(1, 2)
     first, second = gate.begin()
     gate.end(first, kind="retry", seconds=60, error=_ERROR)
     gate.change(PauseLimit("queue:mail", 3600, "me"))
     gate.end(second, kind="retry", seconds=60, error=_ERROR)
-    house.bed.pass_time(61)
+    cluster.testbed.pass_time(61)
     assert gate.claim() == []
     assert gate.states() == Counter(held=2)
 
 
-def test_a_run_without_a_worker_does_not_block_a_limit(house: House) -> None:
-    gate = _Gate(house)
+def test_a_run_without_a_worker_does_not_block_a_limit(cluster: Cluster) -> None:
+    gate = _Gate(cluster)
     gate.change(SetLimit("tenant:acme", running=1, rate="1/s"))
-    house.submit(house.job(handler="missing", tenant="acme"))
-    assert not house.begins(gate.worker, *gate.claim(), handlers=["send"]).begun
+    cluster.submit(cluster.job(handler="missing", tenant="acme"))
+    assert not cluster.begins(gate.worker, *gate.claim(), handlers=["send"]).begun
     gate.submit(1, tenant="acme")
-    house.bed.pass_time(1.1)
+    cluster.testbed.pass_time(1.1)
     assert len(gate.begin()) == 1
 
 
-def test_groups_of_a_limit_do_not_starve_each_other(house: House) -> None:
+def test_groups_of_a_limit_do_not_starve_each_other(cluster: Cluster) -> None:
     """Two queues share a limit, and tenants take turns in one of them."""
-    house.queues = ["mail", "other"]
-    gate = _Gate(house, Limit("stripe", running=1))
+    cluster.queues = ["mail", "other"]
+    gate = _Gate(cluster, Limit("stripe", running=1))
     gate.change(SetLimit("queue:mail", running=9))
     gate.submit(*[1] * 20, tenant="acme")
     gate.submit(*[2] * 20, tenant="zeta")
@@ -355,8 +355,8 @@ def test_groups_of_a_limit_do_not_starve_each_other(house: House) -> None:
     assert set(gate.keys(20)) == {"1", "2", "3"}, "the order of the queues is random"
 
 
-def test_a_breaker_opens_and_lets_more_and_more_runs_through(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", breaker=Breaker(on=(OSError,), of=4, pause="30s", cap="40s")))
+def test_a_breaker_opens_and_lets_more_and_more_runs_through(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", breaker=Breaker(on=(OSError,), of=4, pause="30s", cap="40s")))
     gate.submit(*range(20))
     first = gate.begin()
     assert len(first) == 20
@@ -367,78 +367,78 @@ def test_a_breaker_opens_and_lets_more_and_more_runs_through(house: House) -> No
 
     assert (report("001"), report("01")) == (None, "its breaker is open: ConnectionError: refused")
     gate.end(*first, kind="snooze", seconds=1, redispatch=True)
-    house.bed.pass_time(20)
+    cluster.testbed.pass_time(20)
     assert gate.claim() == []
     assert not gate.change()["stripe"]["trying"]
-    house.bed.pass_time(11)
+    cluster.testbed.pass_time(11)
     (probe,) = gate.begin()
     assert gate.claim() == []
     assert gate.change()["stripe"]["trying"]
     assert report("1") is not None
     gate.end(probe, kind="snooze", seconds=1, redispatch=True)
-    house.bed.pass_time(31)
+    cluster.testbed.pass_time(31)
     assert gate.claim() == []
-    house.bed.pass_time(11)
+    cluster.testbed.pass_time(11)
     for level in (1, 2, 4, 8, 5):
         begun = gate.begin()
         assert len(begun) == level
         gate.end(*begun)
 
 
-def test_a_held_run_is_recovered_after_its_late_start(house: House) -> None:
+def test_a_held_run_is_recovered_after_its_late_start(cluster: Cluster) -> None:
     """The search for runs of dead workers starts at the oldest live run. It must not move past a run that is held."""
-    gate = _Gate(house, Limit("stripe", running=1))
+    gate = _Gate(cluster, Limit("stripe", running=1))
     gate.change(PauseLimit("stripe", None, "me"))
     gate.submit(1)
     assert gate.claim() == []
     for _ in range(2):
-        house.bed.pass_time(3600)
-        house.recover(gate.scheduler)
+        cluster.testbed.pass_time(3600)
+        cluster.recover(gate.scheduler)
     gate.change(PauseLimit("stripe", 0, "me"))
     (begun,) = gate.begin()
-    assert house.lose(gate.scheduler, gate.worker).requeued == 1
-    gate.worker = house.join("worker")
+    assert cluster.lose(gate.scheduler, gate.worker).requeued == 1
+    gate.worker = cluster.join("worker")
     (again,) = gate.begin()
     assert again.key == begun.key
 
 
-def test_ticks_are_held_like_other_runs(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=1))
+def test_ticks_are_held_like_other_runs(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=1))
     for overlap in ("allow", "wait"):
-        house.submit(house.job(when=every(60, overlap=overlap)))
-    house.bed.pass_time(60.5)
+        cluster.submit(cluster.job(when=every(60, overlap=overlap)))
+    cluster.testbed.pass_time(60.5)
     (begun,) = gate.begin()
     assert gate.states() == Counter(running=1, held=1)
     gate.end(begun)
     assert len(gate.begin()) == 1
 
 
-def test_held_runs_of_a_paused_queue_do_not_start(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=1))
+def test_held_runs_of_a_paused_queue_do_not_start(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=1))
     gate.submit(1, 2)
     (begun,) = gate.begin()
-    house.change("mail", Pause("me", queue=True))
+    cluster.change("mail", Pause("me", queue=True))
     gate.end(begun)
     assert gate.claim() == []
-    house.change("mail", Resume("me", queue=True))
+    cluster.change("mail", Resume("me", queue=True))
     assert len(gate.claim()) == 1
 
 
-def test_a_held_run_says_what_it_waits_for(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=1))
-    jobs = [house.job() for _ in range(3)]
+def test_a_held_run_says_what_it_waits_for(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=1))
+    jobs = [cluster.job() for _ in range(3)]
     for job in jobs:
-        house.submit(job)
+        cluster.submit(job)
     (begun,) = gate.begin()
     assert begun.key.job_id == jobs[0].id
-    (run,) = house.shown(jobs[2].id).runs
+    (run,) = cluster.shown(jobs[2].id).runs
     assert [run["waits"][name] for name in ("limit", "why", "ahead")] == ["stripe", "1 of 1 runs are active", 1]
-    (run,) = house.shown(jobs[0].id).runs
+    (run,) = cluster.shown(jobs[0].id).runs
     assert "waits" not in run
 
 
-def test_changes_of_unknown_limits_are_refused(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=1))
+def test_changes_of_unknown_limits_are_refused(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=1))
     for change in (SetLimit("strip", running=2), UnsetLimit("queue:mail"), PauseLimit("strip", 60.0, "me")):
         with pytest.raises(NotFound, match="known: stripe"):
             gate.change(change)
@@ -447,30 +447,30 @@ def test_changes_of_unknown_limits_are_refused(house: House) -> None:
             gate.change(change)
 
 
-def test_a_limit_of_another_job_does_not_hold_a_run(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=1))
+def test_a_limit_of_another_job_does_not_hold_a_run(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=1))
     gate.submit(1, 2)
     gate.begin()
-    other = house.job(handler="other", queue="mail")
-    house.submit(other)
+    other = cluster.job(handler="other", queue="mail")
+    cluster.submit(other)
     (dispatch,) = gate.claim()
     assert RunKey(dispatch.job_id, dispatch.scheduled_for).job_id == other.id
 
 
 def test_missed_ticks_start_in_order_although_they_need_several_claims(
-    house: House, monkeypatch: pytest.MonkeyPatch
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("rota.sched.timing.plan.PER_CLAIM", 3)
-    scheduler = house.join()
-    house.run(house.store.limits(SetLimit("queue:mail", running=1)))
-    house.submit(house.job(when=Schedule(every=600, overlap="allow", misfire="run_all")))
-    house.bed.pass_time(8 * 600 + 1)
-    dispatches = [each for _ in range(4) for each in house.claim(scheduler)]
-    worker, ticks = house.join("worker"), []
+    scheduler = cluster.join()
+    cluster.run(cluster.store.limits(SetLimit("queue:mail", running=1)))
+    cluster.submit(cluster.job(when=Schedule(every=600, overlap="allow", misfire="run_all")))
+    cluster.testbed.pass_time(8 * 600 + 1)
+    dispatches = [each for _ in range(4) for each in cluster.claim(scheduler)]
+    worker, ticks = cluster.join("worker"), []
     while dispatches:
-        (begun,) = house.begin(worker, *dispatches)
-        assert house.claim(scheduler) == []
-        house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")]))
+        (begun,) = cluster.begin(worker, *dispatches)
+        assert cluster.claim(scheduler) == []
+        cluster.run(cluster.store.settle([End(begun.key, begun.fence, "succeeded")]))
         ticks.append(begun.key.scheduled_for)
-        dispatches = house.claim(scheduler)
+        dispatches = cluster.claim(scheduler)
     assert (len(ticks), ticks) == (8, sorted(ticks))

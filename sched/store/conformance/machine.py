@@ -7,10 +7,10 @@ steps.
 
 A *tick* is one scheduled time of a job. A claim turns it into a run, and gives the run a *dispatch number*, which
 changes when the run needs a new message. Such a run is *ready*. Each attempt gets a number, its *fence*, and the store
-accepts the attempt's outcome, its *end*, only with the current fence. A *sweep* declares processes (*members*) without
+accepts the attempt's outcome, its *end*, only with the current fence. A *sweep* declares processes (*nodes*) without
 heartbeats dead, and takes their runs back. A *history* is one sequence of steps that hypothesis has chosen.
 
-A test module needs a fixture `new_house` that returns a `House` with an empty store on each call:
+A test module needs a fixture `new_cluster` that returns a `Cluster` with an empty store on each call:
 
     from rota.sched.store.conformance.machine import test_every_tick_ends_exactly_once
 
@@ -37,7 +37,7 @@ from rota.sched.store.watermark import Watermark
 from rota.sched.timing.policies import Overlap
 from rota.sched.timing.schedule import Schedule
 lazy from rota.sched.model.job import NewJob
-lazy from rota.sched.store.conformance.testbed import House
+lazy from rota.sched.store.conformance.testbed import Cluster
 lazy from rota.sched.store.views import Row
 
 __all__ = ["test_every_tick_ends_exactly_once"]
@@ -75,9 +75,9 @@ nth = st.integers(0, 9)
 rarely = st.sampled_from([False, False, False, True])
 
 
-def test_every_tick_ends_exactly_once(new_house: Callable[[], House]) -> None:
+def test_every_tick_ends_exactly_once(new_cluster: Callable[[], Cluster]) -> None:
     # The function accepts any factory, but its type hint requires a class.
-    run_state_machine_as_test(lambda: Protocol(new_house()), settings=SETTINGS)  # type: ignore[arg-type]
+    run_state_machine_as_test(lambda: Protocol(new_cluster()), settings=SETTINGS)  # type: ignore[arg-type]
 
 
 @dataclass
@@ -97,7 +97,7 @@ class Attempt:
 class Scheduler:
     """A scheduler process, with the dispatches that the broker has not confirmed yet."""
 
-    member: int
+    node: int
     outstanding: dict[int, Dispatch] = field(default_factory=dict)
     watermark: Watermark = field(default_factory=Watermark)
 
@@ -110,7 +110,7 @@ class Scheduler:
 class Worker:
     """A worker process. `doubtful` has the runs that it asked the store to begin, but for which it got no response."""
 
-    member: int
+    node: int
     running: list[Attempt] = field(default_factory=list)
     doubtful: list[RunKey] = field(default_factory=list)
 
@@ -178,12 +178,12 @@ class Protocol(RuleBasedStateMachine):
     response is checked against them.
     """
 
-    def __init__(self, house: House) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         super().__init__()
-        self.house = house
-        self.store = house.store
-        self.schedulers = [Scheduler(house.join("scheduler")) for _ in range(2)]
-        self.workers = [Worker(house.join("worker")) for _ in range(2)]
+        self.cluster = cluster
+        self.store = cluster.store
+        self.schedulers = [Scheduler(cluster.join("scheduler")) for _ in range(2)]
+        self.workers = [Worker(cluster.join("worker")) for _ in range(2)]
         self.messages: list[Dispatch] = []
         """The broker's messages: queued, delayed, or delivered and not acknowledged. They have no order and may have copies."""
         self.steps = 0
@@ -200,26 +200,26 @@ class Protocol(RuleBasedStateMachine):
         self.attempts: list[Attempt] = []
         self.silent: set[int] = set()
         self.gone: list[int] = []
-        """Members that are no longer live."""
+        """Nodes that are no longer live."""
 
     def teardown(self) -> None:
         if sys.exc_info()[0] is None:
             self._end_everything()
-        self.house.close()
+        self.cluster.close()
 
     # Users.
 
     def _job(self, **fields: Any) -> NewJob:
         """The next job. Ids are in order, so that a store that sorts by id repeats a history exactly."""
         self.ids += 1
-        return self.house.job(id=f"01900000-0000-7000-8000-{self.ids:010x}00", **fields)
+        return self.cluster.job(id=f"01900000-0000-7000-8000-{self.ids:010x}00", **fields)
 
     @rule(count=st.integers(1, 3), lost=rarely)
     def submit(self, count: int, lost: bool) -> None:
         jobs = [self._job() for _ in range(count)]
-        self.house.submit(*jobs)
+        self.cluster.submit(*jobs)
         if lost:
-            self.house.submit(*jobs, repeated=True)
+            self.cluster.submit(*jobs, repeated=True)
         self.jobs += [job.id for job in jobs]
         self.future.update(job.id for job in jobs)
 
@@ -227,7 +227,7 @@ class Protocol(RuleBasedStateMachine):
         if overlap in self.recurring.values():
             return
         job = self._job(when=Schedule(every=DELAY, misfire="run_all", overlap=overlap))
-        self.house.submit(job)
+        self.cluster.submit(job)
         self.jobs.append(job.id)
         self.future.add(job.id)
         self.recurring[job.id] = overlap
@@ -236,8 +236,8 @@ class Protocol(RuleBasedStateMachine):
     @rule(n=nth, running=st.booleans())
     def cancel(self, n: int, running: bool) -> None:
         job_id = pick(self.jobs, n)
-        job = self.house.shown(job_id).job
-        done = self.house.cancel(job_id, running=running)
+        job = self.cluster.shown(job_id).job
+        done = self.cluster.cancel(job_id, running=running)
         mine = {key: run for key, run in self.runs.items() if key.job_id == job_id}
         idle = [key for key, run in mine.items() if run.owner is None]
         busy = [run for run in mine.values() if run.owner is not None]
@@ -256,22 +256,22 @@ class Protocol(RuleBasedStateMachine):
     def redrive(self, n: int, discard: bool, lost: bool) -> None:
         key = pick(self.dead, n)
         if discard:
-            assert self.house.run(self.store.discard(DeadFilter(keys=[key]), "by the machine")).runs == [key]
+            assert self.cluster.run(self.store.discard(DeadFilter(keys=[key]), "by the machine")).runs == [key]
             self.dead.remove(key)
             self.past.append(key)
             check_move("discard", "dead", self._place(key))
             return
         again = self.store.redrive(DeadFilter(keys=[key]), Redrive("the machine"))
-        assert self.house.run(again).runs == [key]
+        assert self.cluster.run(again).runs == [key]
         if lost:
-            assert self.house.run(again).runs == []
+            assert self.cluster.run(again).runs == []
         self.dead.remove(key)
         self.runs[key] = Run(0)
         check_move("redrive", "dead", self.runs[key].state)
 
     @rule()
     def time_passes(self) -> None:
-        self.house.bed.pass_time(DELAY + 1)
+        self.cluster.testbed.pass_time(DELAY + 1)
         self.now += DELAY + 1
 
     # Schedulers.
@@ -283,20 +283,20 @@ class Protocol(RuleBasedStateMachine):
         self._claim(pick(self.schedulers, n), lost=lost)
 
     def _claim(self, s: Scheduler, *, lost: bool = False) -> None:
-        schedules = {job_id: self.house.future(job_id) for job_id in self.recurring if job_id in self.future}
+        schedules = {job_id: self.cluster.future(job_id) for job_id in self.recurring if job_id in self.future}
         try:
-            dispatches = self.house.claim(s.member)
+            dispatches = self.cluster.claim(s.node)
         except Superseded:
-            assert s.member in self.gone
+            assert s.node in self.gone
             self._rejoin(s)
             return
-        assert s.member not in self.gone, "dead schedulers cannot claim"
+        assert s.node not in self.gone, "dead schedulers cannot claim"
         numbers = {key_of(d): d.dispatch for d in dispatches}
-        after = {job_id: self.house.future(job_id) for job_id in schedules}
+        after = {job_id: self.cluster.future(job_id) for job_id in schedules}
         for job_id, job in schedules.items():
             if self.recurring[job_id] == "cancel_other" and not job["held"] and after[job_id] != job:
                 self._replaced(job_id)
-        held = {key_in(row) for row in self.house.find("run", limit=None, state="held")}
+        held = {key_in(row) for row in self.cluster.find("run", limit=None, state="held")}
         for key in self.runs.keys() & {*numbers, *held}:
             self._passed(key, self.runs[key], numbers.pop(key, None))
         assert not numbers.keys() & self.runs.keys(), "only ready runs are published again"
@@ -310,7 +310,7 @@ class Protocol(RuleBasedStateMachine):
             check_move("claim", "job", self.runs[key].state)
             self.future.remove(key.job_id)
         if lost:
-            self._leave(s.member)  # after a lost response, a scheduler gives up its id
+            self._leave(s.node)  # after a lost response, a scheduler gives up its id
             self._rejoin(s)
         else:
             s.take(dispatches)
@@ -382,7 +382,7 @@ class Protocol(RuleBasedStateMachine):
 
     def _beats(self, process: Scheduler | Worker) -> None:
         mark = process.watermark.value if isinstance(process, Scheduler) else None
-        if not self._beat(process.member, mark):
+        if not self._beat(process.node, mark):
             self._rejoin(process)
 
     @rule(n=nth, dies=st.booleans(), judged=st.booleans())
@@ -390,8 +390,8 @@ class Protocol(RuleBasedStateMachine):
         """Silences a process beyond its lease. A process that was only frozen continues afterwards without noticing."""
         self._something_runs(n)
         process = self._process(n)
-        self.house.bed.silence(process.member)
-        self.silent.add(process.member)
+        self.cluster.testbed.silence(process.node)
+        self.silent.add(process.node)
         if dies:
             self._rejoin(process)
         if judged:
@@ -408,37 +408,37 @@ class Protocol(RuleBasedStateMachine):
         else:
             for attempt in list(process.running) if in_order else []:
                 self._end(process, attempt, "release")
-        self._leave(process.member, mark)
+        self._leave(process.node, mark)
         self._rejoin(process)
 
     def _process(self, n: int) -> Scheduler | Worker:
         everybody: list[Scheduler | Worker] = [*self.workers, *self.schedulers]
         return pick(everybody, n)
 
-    def _beat(self, member: int, watermark: int | None = None) -> bool:
-        live = self.house.run(self.store.beat(member, {}, watermark)) is not None
-        assert live == (member not in self.gone), "a heartbeat revives no member"
-        self.silent.discard(member)
+    def _beat(self, node: int, watermark: int | None = None) -> bool:
+        live = self.cluster.run(self.store.beat(node, {}, watermark)) is not None
+        assert live == (node not in self.gone), "a heartbeat revives no member"
+        self.silent.discard(node)
         return live
 
-    def _leave(self, member: int, watermark: int | None = None) -> None:
-        self.house.run(self.store.leave(member, {}, watermark))
-        self.gone.append(member)
+    def _leave(self, node: int, watermark: int | None = None) -> None:
+        self.cluster.run(self.store.leave(node, {}, watermark))
+        self.gone.append(node)
 
     def _rejoin(self, process: Scheduler | Worker) -> None:
         """Restarts the process, or replaces it with a new one."""
         if isinstance(process, Scheduler):
-            process.__init__(self.house.join("scheduler"))  # type: ignore[misc]
+            process.__init__(self.cluster.join("scheduler"))  # type: ignore[misc]
         else:
-            process.__init__(self.house.join("worker"))  # type: ignore[misc]
+            process.__init__(self.cluster.join("worker"))  # type: ignore[misc]
 
     @rule()
     def sweep(self) -> None:
-        for member in self.silent - set(self.gone):
-            self.house.bed.silence(member)  # after a long time without sweeps, the first one renews all leases
-        done = self.house.run(self.store.sweep(LEASE, (), FOREVER))
-        assert set(done.dead_members) <= self.silent, "only silent members are declared dead"
-        self.gone += done.dead_members
+        for node in self.silent - set(self.gone):
+            self.cluster.testbed.silence(node)  # after a long time without sweeps, the first one renews all leases
+        done = self.cluster.run(self.store.sweep(LEASE, (), FOREVER))
+        assert set(done.dead_nodes) <= self.silent, "only silent members are declared dead"
+        self.gone += done.dead_nodes
         lost = {key: run for key, run in self.runs.items() if run.owner in self.gone}
         cancelled = [key for key, run in lost.items() if run.stop_requested]
         poisoned = [key for key, run in lost.items() if not run.stop_requested and run.losses + 1 >= LOSSES_LIMIT]
@@ -491,7 +491,7 @@ class Protocol(RuleBasedStateMachine):
             return  # the run could lose its last message, and only a much later sweep would notice
         mine = run is not None and run.state in {"waiting", "retrying"} and run.dispatch == message.dispatch
         for _ in range(1 + lost):
-            assert self.house.run(self.store.redispatch([(key, message.dispatch)])) == int(mine)
+            assert self.cluster.run(self.store.redispatch([(key, message.dispatch)])) == int(mine)
         self.messages.remove(message)
 
     def _keep(self, message: Dispatch) -> None:
@@ -513,20 +513,20 @@ class Protocol(RuleBasedStateMachine):
 
     def _begin(self, w: Worker, messages: list[Dispatch], *, lost: bool = False) -> None:
         try:
-            begins = self.house.begins(w.member, *messages)
+            begins = self.cluster.begins(w.node, *messages)
         except Superseded:
-            assert w.member in self.gone
+            assert w.node in self.gone
             self._rejoin(w)
             return
-        assert w.member not in self.gone, "dead workers cannot begin runs"
+        assert w.node not in self.gone, "dead workers cannot begin runs"
         by_key = {key_of(m): m for m in messages}
         for b in begins.begun:
-            run, attempt = self.runs[b.key], Attempt(by_key.pop(b.key), b.fence, w.member)
+            run, attempt = self.runs[b.key], Attempt(by_key.pop(b.key), b.fence, w.node)
             assert run.owner is None, "a running run does not begin again"
             assert not run.held, "held runs do not begin"
             assert run.dispatch == attempt.message.dispatch, "only the newest message begins a run"
             assert run.due <= self.now, "a retry waits for its time"
-            run.begun(b.fence, w.member)
+            run.begun(b.fence, w.node)
             assert (b.attempt, b.losses) == (run.attempt, run.losses)
             if lost:  # the worker does not know the fence, so it writes nothing
                 w.doubtful.append(b.key)
@@ -585,7 +585,7 @@ class Protocol(RuleBasedStateMachine):
         key, run = attempt.key, self.runs.get(attempt.key)
         mine = run is not None and run.fence == attempt.fence
         if fate == "succeeded" or fate == "dead" or fate == "cancelled":  # noqa: PLR1714 - narrows the type
-            refused = self.house.run(self.store.settle([End(key, attempt.fence, fate, fate)]))
+            refused = self.cluster.run(self.store.settle([End(key, attempt.fence, fate, fate)]))
             assert refused.keys() == (set() if mine else {key}), "the write is fenced"
             if mine:
                 self._ended(key, {"succeeded": "succeed", "dead": "exhaust", "cancelled": "cancel"}[fate])
@@ -598,7 +598,7 @@ class Protocol(RuleBasedStateMachine):
         error = ERROR if kind == "retry" else None
         redispatch = fate == "retry by the store"
         back = End(key, attempt.fence, kind, seconds=seconds, error=error, redispatch=redispatch)
-        refused = self.house.run(self.store.settle([back]))
+        refused = self.cluster.run(self.store.settle([back]))
         mine = mine and run is not None and not run.stop_requested
         assert refused.keys() == (set() if mine else {key}), "the write is fenced"
         if run is not None and mine:
@@ -614,8 +614,8 @@ class Protocol(RuleBasedStateMachine):
     def _compare(self, w: Worker) -> None:
         """Lets a worker compare its runs with the store's, which takes back those that began without its knowledge."""
         held = {(a.key, a.fence) for a in w.running}
-        mine = {(key, run.fence): run for key, run in self.runs.items() if run.owner == w.member}
-        stopping = self.house.run(self.store.compare(w.member, held, w.doubtful))
+        mine = {(key, run.fence): run for key, run in self.runs.items() if run.owner == w.node}
+        stopping = self.cluster.run(self.store.compare(w.node, held, w.doubtful))
         assert stopping == {key for key in held if key in mine and mine[key].stop_requested}
         for key, run in [(key, run) for (key, fence), run in mine.items() if (key, fence) not in held]:
             assert key in w.doubtful
@@ -639,7 +639,7 @@ class Protocol(RuleBasedStateMachine):
 
     def _place(self, key: RunKey) -> str:
         """Where the store has a run that has ended: `dead`, or its outcome in the form `history:succeeded`."""
-        ended = self.house.find("history", job=key.job_id, tick=key.scheduled_for)
+        ended = self.cluster.find("history", job=key.job_id, tick=key.scheduled_for)
         return f"history:{ended[0]['outcome']}" if ended else "dead"  # `all_ticks_are_as_expected` checks the dead ones
 
     @invariant()
@@ -650,7 +650,7 @@ class Protocol(RuleBasedStateMachine):
 
     @invariant()
     def live_runs_are_as_expected(self) -> None:
-        rows = self.house.find("run", limit=None)
+        rows = self.cluster.find("run", limit=None)
         for row in rows:
             if row["ready_at"] and not row["dispatch"]:
                 self.runs[key_in(row)].dispatch = 0  # its message is no longer valid
@@ -661,9 +661,9 @@ class Protocol(RuleBasedStateMachine):
             self.all_ticks_are_as_expected()
 
     def all_ticks_are_as_expected(self) -> None:
-        assert {row["id"] for row in self.house.find("job", limit=None)} == self.future
-        assert sorted(key_in(row) for row in self.house.find("dead", limit=None)) == sorted(self.dead)
-        assert sorted(key_in(row) for row in self.house.find("history", limit=None)) == sorted(self.past)
+        assert {row["id"] for row in self.cluster.find("job", limit=None)} == self.future
+        assert sorted(key_in(row) for row in self.cluster.find("dead", limit=None)) == sorted(self.dead)
+        assert sorted(key_in(row) for row in self.cluster.find("history", limit=None)) == sorted(self.past)
 
     def _end_everything(self) -> None:
         """Lets all processes work normally, without deaths or lost responses. Everything must end within a few rounds."""

@@ -7,11 +7,11 @@ from datetime import datetime, timedelta
 import pytest
 import sqlalchemy as sa
 from rota.sched.base.durations import shifted
-from rota.sched.store.conformance.testbed import House
+from rota.sched.store.conformance.testbed import Cluster
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.store import SqlStore
 
-__all__ = ["SqlTestbed", "house", "new_house"]
+__all__ = ["SqlTestbed", "cluster", "new_cluster"]
 
 
 class SqlTestbed:
@@ -41,14 +41,14 @@ class SqlTestbed:
     def wake(self) -> None:
         """Nothing to do: in this store, every claim scans all due jobs, however old."""
 
-    def silence(self, member: int) -> None:
-        self._move_heartbeats(-3600, t.member.c.id == member)
+    def silence(self, node: int) -> None:
+        self._move_heartbeats(-3600, t.member.c.id == node)
 
     def _move_heartbeats(self, seconds: float, which: sa.ColumnElement[bool]) -> None:
         with self._engine.begin() as connection:
-            for member, beat_at in list(connection.execute(sa.select(t.member.c.id, t.member.c.beat_at).where(which))):
+            for node, beat_at in list(connection.execute(sa.select(t.member.c.id, t.member.c.beat_at).where(which))):
                 connection.execute(
-                    sa.update(t.member).where(t.member.c.id == member).values(beat_at=shifted(beat_at, seconds))
+                    sa.update(t.member).where(t.member.c.id == node).values(beat_at=shifted(beat_at, seconds))
                 )
 
     def empty(self) -> None:
@@ -62,19 +62,19 @@ class SqlTestbed:
 
 
 @pytest.fixture
-def house(bed: SqlTestbed) -> Iterator[House]:
-    """The tests use your fixture `bed`. It can have any scope, because each test begins with an empty store."""
-    bed.empty()
-    with closing(House(bed)) as house:
-        yield house
+def cluster(testbed: SqlTestbed) -> Iterator[Cluster]:
+    """The tests use your fixture `testbed`. It can have any scope, because each test begins with an empty store."""
+    testbed.empty()
+    with closing(Cluster(testbed)) as cluster:
+        yield cluster
 
 
 @pytest.fixture
-def new_house(bed: SqlTestbed) -> Callable[[], House]:
+def new_cluster(testbed: SqlTestbed) -> Callable[[], Cluster]:
     """For the hypothesis test in `machine.py`, which needs an empty store for each example."""
 
-    def empty() -> House:
-        bed.empty()
-        return House(bed)
+    def empty() -> Cluster:
+        testbed.empty()
+        return Cluster(testbed)
 
     return empty

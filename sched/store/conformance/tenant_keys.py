@@ -11,7 +11,7 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.submit import submit_jobs
 from rota.sched.store.transaction import Transaction
 from rota.sched.timing.schedule import after, every
-lazy from rota.sched.store.conformance.testbed import House
+lazy from rota.sched.store.conformance.testbed import Cluster
 
 _WAYS: dict[str, dict[str, Any]] = {
     "key": {"key": "pay"},
@@ -27,89 +27,89 @@ def _job(tenant: str | None, way: str = "key", **more: Any) -> NewJob:
     return new_job(Call("send", {}, "mail"), when, tenant=tenant, **_WAYS[way], **more)
 
 
-def _submit(house: House, *jobs: NewJob) -> list[JobRef | Refused]:
-    return house.run(submit_jobs(house.store, jobs))
+def _submit(cluster: Cluster, *jobs: NewJob) -> list[JobRef | Refused]:
+    return cluster.run(submit_jobs(cluster.store, jobs))
 
 
-def _find(house: House, text: str, **how: Any) -> str:
-    return house.run(Transaction("find", lambda: find_job(house.store, text, **how), pinned=True))
+def _find(cluster: Cluster, text: str, **how: Any) -> str:
+    return cluster.run(Transaction("find", lambda: find_job(cluster.store, text, **how), use_indexes=True))
 
 
 @pytest.mark.parametrize("way", _WAYS)
-def test_tenants_share_a_key_or_name_with_each_other_but_not_with_a_job_without_one(house: House, way: str) -> None:
+def test_tenants_share_a_key_or_name_with_each_other_but_not_with_a_job_without_one(cluster: Cluster, way: str) -> None:
     jobs = [_job(tenant, way) for tenant in ("acme", "globex", "initech")]
-    *refs, refused = _submit(house, *jobs[:2], _job(None, way))
-    refs += _submit(house, jobs[2])
+    *refs, refused = _submit(cluster, *jobs[:2], _job(None, way))
+    refs += _submit(cluster, jobs[2])
     assert refs == [JobRef(job.id, duplicate=False) for job in jobs]
-    for error in (refused, *_submit(house, _job(None, way))):
+    for error in (refused, *_submit(cluster, _job(None, way))):
         assert isinstance(error, Conflict)
         assert "'pay' is in use with a tenant, but this submit has none" in str(error)
-    (again,) = _submit(house, new := _job("globex", way))
+    (again,) = _submit(cluster, new := _job("globex", way))
     assert again == (JobRef(new.id, duplicate=False) if way == "replace" else JobRef(jobs[1].id, duplicate=True))
-    assert {row["id"] for row in house.find("job")} == {jobs[0].id, again.id, jobs[2].id}
+    assert {row["id"] for row in cluster.find("job")} == {jobs[0].id, again.id, jobs[2].id}
 
 
-def test_a_tenant_cannot_take_the_key_or_name_of_a_job_without_one(house: House) -> None:
-    _submit(house, *(jobs := [_job(None), _job(None, "name")]))
+def test_a_tenant_cannot_take_the_key_or_name_of_a_job_without_one(cluster: Cluster) -> None:
+    _submit(cluster, *(jobs := [_job(None), _job(None, "name")]))
     for way in _WAYS:
-        (error,) = _submit(house, _job("acme", way))
+        (error,) = _submit(cluster, _job("acme", way))
         assert isinstance(error, Conflict)
         assert "'pay' is in use without a tenant, but this submit has tenant 'acme'" in str(error)
-    assert {row["id"] for row in house.find("job")} == {job.id for job in jobs}
+    assert {row["id"] for row in cluster.find("job")} == {job.id for job in jobs}
 
 
-def test_a_key_is_free_for_a_job_without_a_tenant_once_no_tenant_holds_it(house: House) -> None:
+def test_a_key_is_free_for_a_job_without_a_tenant_once_no_tenant_holds_it(cluster: Cluster) -> None:
     def wait_for_expiry() -> None:
         for _ in range(2):
-            house.bed.pass_time(9 * 86_400)
-            house.keep_house()
+            cluster.testbed.pass_time(9 * 86_400)
+            cluster.run_housekeeping()
 
-    _submit(house, acme := _job("acme"), globex := _job("globex"))
-    house.cancel(globex.id)
+    _submit(cluster, acme := _job("acme"), globex := _job("globex"))
+    cluster.cancel(globex.id)
     wait_for_expiry()
-    assert isinstance(_submit(house, _job(None))[0], Conflict)
-    house.cancel(acme.id)
-    house.bed.pass_time(8 * 86_400)
+    assert isinstance(_submit(cluster, _job(None))[0], Conflict)
+    cluster.cancel(acme.id)
+    cluster.testbed.pass_time(8 * 86_400)
     plain, acme = _job(None), _job("acme")
-    assert _submit(house, plain) == [JobRef(plain.id, duplicate=False)]
-    house.cancel(plain.id)
-    house.bed.pass_time(8 * 86_400)
-    assert _submit(house, acme) == [JobRef(acme.id, duplicate=False)]
-    assert isinstance(_submit(house, _job(None))[0], Conflict)
+    assert _submit(cluster, plain) == [JobRef(plain.id, duplicate=False)]
+    cluster.cancel(plain.id)
+    cluster.testbed.pass_time(8 * 86_400)
+    assert _submit(cluster, acme) == [JobRef(acme.id, duplicate=False)]
+    assert isinstance(_submit(cluster, _job(None))[0], Conflict)
 
 
 @pytest.mark.parametrize("way", ["key", "name"])
-def test_a_look_up_without_a_tenant_works_while_it_is_unambiguous(house: House, way: str) -> None:
-    _submit(house, acme := _job("acme", way))
-    assert _find(house, "pay") == _find(house, "pay", prefer="globex") == acme.id
+def test_a_look_up_without_a_tenant_works_while_it_is_unambiguous(cluster: Cluster, way: str) -> None:
+    _submit(cluster, acme := _job("acme", way))
+    assert _find(cluster, "pay") == _find(cluster, "pay", prefer="globex") == acme.id
     for text in ("pay", acme.id):
         with pytest.raises(NotFound):
-            _find(house, text, tenant="globex")
-    _submit(house, globex := _job("globex", way))
+            _find(cluster, text, tenant="globex")
+    _submit(cluster, globex := _job("globex", way))
     for _ in ("scheduled", "cancelled"):
         with pytest.raises(Refused, match=r"several tenants have a job 'pay' \(acme, globex\): .* --tenant"):
-            _find(house, "pay")
-        assert (_find(house, "pay", tenant="acme"), _find(house, "pay", prefer="globex")) == (acme.id, globex.id)
+            _find(cluster, "pay")
+        assert (_find(cluster, "pay", tenant="acme"), _find(cluster, "pay", prefer="globex")) == (acme.id, globex.id)
         for job in (acme, globex):
-            house.cancel(job.id)
+            cluster.cancel(job.id)
 
 
-def test_a_sender_finds_only_the_tenants_that_it_has_rights_for(house: House) -> None:
-    _submit(house, _job("acme", "name"), globex := _job("globex", "name"), _job("initech", "name"))
-    house.run(house.store.access(allow=[Right("shop", "change", tenant="globex")]))
-    assert _find(house, "pay", sender=Sender("shop", ["change"])) == globex.id
-    house.run(house.store.access(allow=[Right("shop", "change", tenant="acme")]))
+def test_a_sender_finds_only_the_tenants_that_it_has_rights_for(cluster: Cluster) -> None:
+    _submit(cluster, _job("acme", "name"), globex := _job("globex", "name"), _job("initech", "name"))
+    cluster.run(cluster.store.access(allow=[Right("shop", "change", tenant="globex")]))
+    assert _find(cluster, "pay", sender=Sender("shop", ["change"])) == globex.id
+    cluster.run(cluster.store.access(allow=[Right("shop", "change", tenant="acme")]))
     with pytest.raises(Refused, match=r"\(acme, globex\): name the job by its job_id"):
-        _find(house, "pay", sender=Sender("shop", ["change"]))
+        _find(cluster, "pay", sender=Sender("shop", ["change"]))
 
 
-def test_a_schedule_that_has_used_up_its_runs_stays_ended_only_for_its_tenant(house: House) -> None:
+def test_a_schedule_that_has_used_up_its_runs_stays_ended_only_for_its_tenant(cluster: Cluster) -> None:
     once = every("1h", max_runs=1)
-    _submit(house, acme := _job("acme", "upsert", when=once))
-    house.bed.pass_time(3601)
-    assert len(house.claim(house.join())) == 1
+    _submit(cluster, acme := _job("acme", "upsert", when=once))
+    cluster.testbed.pass_time(3601)
+    assert len(cluster.claim(cluster.join())) == 1
     globex = _job("globex", "upsert", when=once)
-    assert _submit(house, _job("acme", "upsert", when=once), globex) == [
+    assert _submit(cluster, _job("acme", "upsert", when=once), globex) == [
         JobRef(acme.id, duplicate=True),
         JobRef(globex.id, duplicate=False),
     ]

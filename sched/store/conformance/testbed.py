@@ -1,6 +1,6 @@
 """The store under test, with shorthands for the requests of clients, schedulers and workers.
 
-A *member* is a scheduler or worker. A *sweep* declares members without heartbeats dead, and recovers runs that lost
+A *node* is a scheduler or worker. A *sweep* declares nodes without heartbeats dead, and recovers runs that lost
 their worker or message. A *dispatch* is a claimed run that a scheduler has to publish.
 """
 
@@ -15,19 +15,19 @@ from rota.sched.base.ids import PARTITIONS, RunKey, new_job_id
 from rota.sched.model.attempts import Begins, Begun, Dispatch, End, Standing
 from rota.sched.model.edits import Cancel, Cancelled, Change
 from rota.sched.model.job import JobRef, NewJob
-from rota.sched.store.values import NewMember, Swept
+from rota.sched.store.values import NewNode, Swept
 from rota.sched.store.views import Filter, JobView, Row, RowKind
 from rota.sched.timing.schedule import Once
-lazy from rota.sched.model.states import MemberKind
-lazy from rota.sched.store.protocol import Scheduling, Store, SyncLink
+lazy from rota.sched.model.states import NodeKind
+lazy from rota.sched.store.protocol import Scheduling, Store, StoreConnection
 lazy from rota.sched.store.transaction import Transaction
 
-__all__ = ["House", "Testbed"]
+__all__ = ["Cluster", "Testbed"]
 
 
 START = datetime.min.replace(tzinfo=UTC)
 LEASE = 15.0
-"""A sweep declares a member dead after this many seconds without a heartbeat."""
+"""A sweep declares a node dead after this many seconds without a heartbeat."""
 PARTS = list(range(PARTITIONS))
 
 
@@ -49,32 +49,32 @@ class Testbed(Protocol):
     def wake(self) -> None:
         """Makes the next claims scan all due jobs, also those older than the time at which earlier claims stopped."""
 
-    def silence(self, member: int) -> None:
-        """Moves the member's last heartbeat back by an hour."""
+    def silence(self, node: int) -> None:
+        """Moves the node's last heartbeat back by an hour."""
 
 
 @dataclass
-class House:
-    """A store with members and queues."""
+class Cluster:
+    """A store with nodes and queues."""
 
-    bed: Testbed
+    testbed: Testbed
     queues: list[str] = field(default_factory=lambda: ["mail"])
 
     def __post_init__(self) -> None:
-        self.store = self.bed.store
-        self.scheduling: Scheduling = getattr(self.bed, "scheduling", cast("Scheduling", self.store))
+        self.store = self.testbed.store
+        self.scheduling: Scheduling = getattr(self.testbed, "scheduling", cast("Scheduling", self.store))
         """The testbed of a store with lanes has the scheduler's `Pacer` under this name."""
-        self.link: SyncLink = self.store.link("conformance")
+        self.connection: StoreConnection = self.store.connection("conformance")
         self.sweep()  # the first sweep only renews leases, so get it out of the way
 
     def close(self) -> None:
-        self.link.close()
+        self.connection.close()
 
     def run[T](self, txn: Transaction[T]) -> T:
-        return self.link.run(txn)
+        return self.connection.run(txn)
 
-    def join(self, kind: MemberKind = "scheduler") -> int:
-        return self.run(self.store.join(NewMember(kind, "host", 1, "0")))
+    def join(self, kind: NodeKind = "scheduler") -> int:
+        return self.run(self.store.join(NewNode(kind, "host", 1, "0")))
 
     def job(self, **fields: Any) -> NewJob:
         defaults = {
@@ -96,15 +96,15 @@ class House:
     def cancel(self, job_id: str, tick: str | None = None, *, running: bool = False) -> Cancelled:
         return self.change(f"{job_id}@{tick}" if tick else job_id, Cancel("me@here", "over", running=running))
 
-    def claim(self, member: int, limit: int = 500, closed: Collection[str] = ()) -> list[Dispatch]:
+    def claim(self, node: int, limit: int = 500, closed: Collection[str] = ()) -> list[Dispatch]:
         """Claims all due jobs and schedules, and all runs that need a new message, like a scheduler just notified."""
-        self.bed.wake()
+        self.testbed.wake()
         found: list[Dispatch] = []
         while len(found) < limit:
-            claimed = self.run(self.scheduling.claim(member, closed, limit - len(found)))
+            claimed = self.run(self.scheduling.claim(node, closed, limit - len(found)))
             found += claimed.dispatches
             if claimed.firing and len(found) < limit:
-                fired = self.run(self.scheduling.fire(member, limit - len(found)))
+                fired = self.run(self.scheduling.fire(node, limit - len(found)))
                 found += fired.dispatches
                 if fired.dispatches or fired.skipped or fired.broken or fired.cancelled:
                     continue
@@ -146,28 +146,28 @@ class House:
         self.run(self.store.beat(scheduler, {}))
         return self.sweep()
 
-    def keep_house(self, keep: float | None = 14 * 86_400.0, *empty: str) -> list[str]:
+    def run_housekeeping(self, keep: float | None = 14 * 86_400.0, *empty: str) -> list[str]:
         """Runs a round of maintenance. `empty` lists queues that the broker can delete."""
 
         async def drop(names: Sequence[str]) -> list[str]:
             return [name for name in names if name in empty]
 
-        async def keep_house() -> list[str]:
-            link = self.store.async_link("housekeeping")
+        async def run_housekeeping() -> list[str]:
+            connection = self.store.async_connection("housekeeping")
             try:
-                return await self.store.keep_house(link, keep, drop)
+                return await self.store.run_housekeeping(connection, keep, drop)
             finally:
-                await link.close()
+                await connection.close()
 
-        return asyncio.run(keep_house())
+        return asyncio.run(run_housekeeping())
 
-    def lose(self, scheduler: int, *members: int) -> Swept:
-        """Silences the members until a sweep declares them dead."""
+    def lose(self, scheduler: int, *nodes: int) -> Swept:
+        """Silences the nodes until a sweep declares them dead."""
         for _ in range(2):  # if no sweep has run for a lease, the first one assumes an outage and renews all leases
-            for member in members:
-                self.bed.silence(member)
+            for node in nodes:
+                self.testbed.silence(node)
             swept = self.recover(scheduler)
-            if swept.dead_members or not members:
+            if swept.dead_nodes or not nodes:
                 break
         return swept
 

@@ -12,21 +12,21 @@ from typing import Any
 import pytest
 from rota.sched.model.edits import Pause
 from rota.sched.model.limits import Limit, PauseLimit, SetLimit
-from rota.sched.store.common.limits.find_turns import WINDOW
+from rota.sched.store.common.limits.next_starts import WINDOW
 from rota.sched.store.conformance.limits import _Gate
-lazy from rota.sched.store.conformance.testbed import House
+lazy from rota.sched.store.conformance.testbed import Cluster
 
 _MANY = WINDOW + 30
 
 
-def _submit(house: House, keys: Iterable[int], **job: Any) -> None:
-    house.submit(*(house.job(args=f'{{"n":{key}}}', **job) for key in keys))
+def _submit(cluster: Cluster, keys: Iterable[int], **job: Any) -> None:
+    cluster.submit(*(cluster.job(args=f'{{"n":{key}}}', **job) for key in keys))
 
 
 def _hold_all(gate: _Gate, name: str = "imports") -> int:
     """Pauses the limit until all jobs are claimed and wait for it, and then resumes it. Returns their number."""
     gate.change(PauseLimit(name, None, "me"))
-    while gate.house.find("job", limit=1):
+    while gate.cluster.find("job", limit=1):
         assert gate.claim() == []
     return int(gate.change(PauseLimit(name, 0, "me"))[name]["held"])
 
@@ -44,77 +44,77 @@ def _starts(gate: _Gate, number: int, *schedulers: int) -> Counter[int]:
     return found
 
 
-def test_each_of_very_many_keys_gets_a_turn_before_one_gets_its_second(house: House) -> None:
-    gate = _Gate(house, Limit("imports", running=55, key="n"))
-    _submit(house, [*range(1100), *[0, 1, 10] * 30])
+def test_each_of_very_many_keys_gets_a_turn_before_one_gets_its_second(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("imports", running=55, key="n"))
+    _submit(cluster, [*range(1100), *[0, 1, 10] * 30])
     assert _hold_all(gate) == 1190
     assert _starts(gate, 1100) == Counter(range(1100))
 
 
-def test_many_keys_take_turns_across_queues_and_schedulers_by_their_weights(house: House) -> None:
-    house.queues = ["mail", "other"]
-    gate = _Gate(house, Limit("imports", running=7, key="n"))
+def test_many_keys_take_turns_across_queues_and_schedulers_by_their_weights(cluster: Cluster) -> None:
+    cluster.queues = ["mail", "other"]
+    gate = _Gate(cluster, Limit("imports", running=7, key="n"))
     gate.change(SetLimit("imports", key="50", weight=11))
-    _submit(house, [*range(1, _MANY)] * 3 + [50] * 30)
-    _submit(house, [0, 1, 77] * 20, queue="other")
+    _submit(cluster, [*range(1, _MANY)] * 3 + [50] * 30)
+    _submit(cluster, [0, 1, 77] * 20, queue="other")
     _hold_all(gate)
     turn = Counter(range(_MANY)) + Counter({50: 10})
-    assert _starts(gate, 2 * turn.total(), gate.scheduler, house.join()) == turn + turn
+    assert _starts(gate, 2 * turn.total(), gate.scheduler, cluster.join()) == turn + turn
 
 
-def test_many_tenants_take_turns_behind_a_limit_without_a_key(house: House) -> None:
-    gate = _Gate(house, Limit("imports", running=10))
+def test_many_tenants_take_turns_behind_a_limit_without_a_key(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("imports", running=10))
     gate.change(SetLimit("queue:mail", running=1000))
-    house.submit(*(house.job(args=f'{{"n":{n}}}', tenant=f"t{n}") for n in [*range(_MANY)] * 2))
+    cluster.submit(*(cluster.job(args=f'{{"n":{n}}}', tenant=f"t{n}") for n in [*range(_MANY)] * 2))
     _hold_all(gate)
     assert _starts(gate, _MANY) == Counter(range(_MANY))
 
 
-def test_a_key_starts_behind_many_paused_keys(house: House) -> None:
-    gate = _Gate(house, Limit("imports", running=5, key="n"))
+def test_a_key_starts_behind_many_paused_keys(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("imports", running=5, key="n"))
     for key in range(100, 100 + _MANY):
-        house.run(house.store.limits(PauseLimit("imports", None, "me", key=str(key))))
-    _submit(house, [*range(100, 100 + _MANY), *[999] * 20])
+        cluster.run(cluster.store.limits(PauseLimit("imports", None, "me", key=str(key))))
+    _submit(cluster, [*range(100, 100 + _MANY), *[999] * 20])
     assert _starts(gate, 20) == Counter({999: 20})
 
 
-def test_many_keys_of_a_paused_queue_use_up_no_turns(house: House) -> None:
-    house.queues = ["mail", "other"]
-    gate = _Gate(house, Limit("imports", running=2, key="n"))
-    _submit(house, range(_MANY))
-    _submit(house, [999] * 2, queue="other")
+def test_many_keys_of_a_paused_queue_use_up_no_turns(cluster: Cluster) -> None:
+    cluster.queues = ["mail", "other"]
+    gate = _Gate(cluster, Limit("imports", running=2, key="n"))
+    _submit(cluster, range(_MANY))
+    _submit(cluster, [999] * 2, queue="other")
     _hold_all(gate)
-    house.change("mail", Pause("me", queue=True))
+    cluster.change("mail", Pause("me", queue=True))
     assert [run.queue for run in gate.claim()] == ["other"] * 2
 
 
-def test_each_of_many_tenants_fills_its_own_limit(house: House) -> None:
-    gate = _Gate(house)
+def test_each_of_many_tenants_fills_its_own_limit(cluster: Cluster) -> None:
+    gate = _Gate(cluster)
     for n in range(_MANY):
-        house.run(house.store.limits(SetLimit(f"tenant:t{n}", running=1)))
-    house.submit(*(house.job(tenant=f"t{n}") for n in [*range(_MANY)] * 2))
+        cluster.run(cluster.store.limits(SetLimit(f"tenant:t{n}", running=1)))
+    cluster.submit(*(cluster.job(tenant=f"t{n}") for n in [*range(_MANY)] * 2))
     started = Counter(run.tenant for _ in range(3) for run in gate.claim())
     assert started == Counter(f"t{n}" for n in range(_MANY))
 
 
-def test_tenants_with_generous_limits_do_not_wait_for_many_full_ones(house: House) -> None:
-    gate = _Gate(house)
+def test_tenants_with_generous_limits_do_not_wait_for_many_full_ones(cluster: Cluster) -> None:
+    gate = _Gate(cluster)
     for n in range(100, 100 + _MANY):
-        house.run(house.store.limits(SetLimit(f"tenant:t{n}", running=1000 if n % 50 == 0 else 1)))
-    house.submit(*(house.job(tenant=f"t{n}") for n in [*range(100, 100 + _MANY)] * 2))
+        cluster.run(cluster.store.limits(SetLimit(f"tenant:t{n}", running=1000 if n % 50 == 0 else 1)))
+    cluster.submit(*(cluster.job(tenant=f"t{n}") for n in [*range(100, 100 + _MANY)] * 2))
     assert sum(len(gate.claim()) for _ in range(3)) == _MANY + 3
-    house.submit(*(house.job(tenant=f"t{n}") for n in [100, 150, 200] * 30))
-    house.bed.wake()
-    while house.find("job", limit=1):
-        house.run(house.scheduling.claim(gate.scheduler, (), 500))
-    assert len(house.run(house.scheduling.fire(gate.scheduler, 500)).dispatches) == 90
+    cluster.submit(*(cluster.job(tenant=f"t{n}") for n in [100, 150, 200] * 30))
+    cluster.testbed.wake()
+    while cluster.find("job", limit=1):
+        cluster.run(cluster.scheduling.claim(gate.scheduler, (), 500))
+    assert len(cluster.run(cluster.scheduling.fire(gate.scheduler, 500)).dispatches) == 90
 
 
-def test_a_lower_rate_does_not_count_from_a_start_that_never_was(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", running=1, rate="100/s"))
+def test_a_lower_rate_does_not_count_from_a_start_that_never_was(cluster: Cluster) -> None:
+    gate = _Gate(cluster, Limit("stripe", running=1, rate="100/s"))
     gate.submit(1, 2)
     (first,) = gate.begin()
-    house.bed.pass_time(7200)
+    cluster.testbed.pass_time(7200)
     assert gate.claim() == []
     gate.change(SetLimit("stripe", rate="1/h"))
     gate.end(first)
@@ -122,27 +122,27 @@ def test_a_lower_rate_does_not_count_from_a_start_that_never_was(house: House) -
 
 
 @pytest.mark.parametrize("keys", [6, _MANY])
-def test_queues_share_a_limit_by_weight_and_their_keys_take_turns(house: House, keys: int) -> None:
-    house.queues = ["mail", "other"]
-    gate = _Gate(house, Limit("imports", running=2, key="n"))
-    house.run(house.store.beat(gate.worker, {"weights": {"other": 10**12}}))
-    _submit(house, [*range(keys)] * 2)
-    _submit(house, [997, 998, 999] * 4, queue="other")
+def test_queues_share_a_limit_by_weight_and_their_keys_take_turns(cluster: Cluster, keys: int) -> None:
+    cluster.queues = ["mail", "other"]
+    gate = _Gate(cluster, Limit("imports", running=2, key="n"))
+    cluster.run(cluster.store.beat(gate.worker, {"weights": {"other": 10**12}}))
+    _submit(cluster, [*range(keys)] * 2)
+    _submit(cluster, [997, 998, 999] * 4, queue="other")
     _hold_all(gate)
     for _ in range(2):
         assert _starts(gate, 6) == Counter([997, 998, 999] * 2)
     assert _starts(gate, keys) == Counter(range(keys))
 
 
-def test_a_long_line_keeps_its_place_while_a_heavier_queue_takes_all_the_room(house: House) -> None:
-    house.queues = ["mail", "other"]
-    gate = _Gate(house, Limit("imports", running=2, key="n"))
-    house.run(house.store.beat(gate.worker, {"weights": {"other": 10**12}}))
-    _submit(house, [*range(100, 100 + _MANY)] * 2)
-    _submit(house, [999] * 2, queue="other")
+def test_a_long_line_keeps_its_place_while_a_heavier_queue_takes_all_the_room(cluster: Cluster) -> None:
+    cluster.queues = ["mail", "other"]
+    gate = _Gate(cluster, Limit("imports", running=2, key="n"))
+    cluster.run(cluster.store.beat(gate.worker, {"weights": {"other": 10**12}}))
+    _submit(cluster, [*range(100, 100 + _MANY)] * 2)
+    _submit(cluster, [999] * 2, queue="other")
     _hold_all(gate)
     for first in (100, 102, 104):
         assert _starts(gate, 2) == Counter([999] * 2)
         assert _starts(gate, 2) == Counter([first, first + 1])
-        _submit(house, [999] * 2, queue="other")
+        _submit(cluster, [999] * 2, queue="other")
         _hold_all(gate)

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from rota.sched.model.access import SHELL, Right, Sender, forbidden
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 lazy from rota.sched.base.errors import Refused
 lazy from rota.sched.store.postgres.base import Base
 
@@ -59,7 +59,7 @@ returning {_COLUMNS}
 
 
 @transaction()
-def access(allow: Sequence[Right] = (), revoke: Sequence[Right] = ()) -> Steps[list[Right]]:
+def access(allow: Sequence[Right] = (), revoke: Sequence[Right] = ()) -> Queries[list[Right]]:
     if not (allow or revoke):
         return [Right(*row) for row in (yield Query(RIGHTS))]
     changed = []
@@ -71,7 +71,7 @@ def access(allow: Sequence[Right] = (), revoke: Sequence[Right] = ()) -> Steps[l
     return sorted([Right(*row) for row in changed], key=str)
 
 
-def unsubmittable(store: Base, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]:
+def unsubmittable(store: Base, jobs: Sequence[tuple[str, str, str, str | None]]) -> Queries[dict[int, Refused]]:
     users, handlers, queues, tenants = map(list, zip(*jobs, strict=True))
     params = {"submitters": users, "handlers": handlers, "queues": queues, "tenants": tenants}
     rows = yield Query(UNSUBMITTABLE, params)
@@ -84,11 +84,11 @@ def unsubmittable(store: Base, jobs: Sequence[tuple[str, str, str, str | None]])
     return refusals
 
 
-def permitted(sender: Sender | None, job_id: str) -> Steps[bool]:
+def permitted(sender: Sender | None, job_id: str) -> Queries[bool]:
     return bool((yield Query(PERMITTED, {"id": job_id, **rights_of(sender)})))
 
 
-def jobs_of_tenant(ids: Sequence[str], tenant: str) -> Steps[list[str]]:
+def jobs_of_tenant(ids: Sequence[str], tenant: str) -> Queries[list[str]]:
     return [job_id for (job_id,) in (yield Query(OF_TENANT, {"ids": [*ids], "tenant": tenant}))]
 
 

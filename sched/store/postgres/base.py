@@ -3,7 +3,7 @@
 from abc import abstractmethod
 
 from rota.sched.store.base import BaseStore
-lazy from rota.sched.store.postgres.connections.link import AsyncLink
+lazy from rota.sched.store.postgres.connections.connection import AsyncPostgresConnection
 lazy from rota.sched.store.postgres.connections.listener import Listener
 
 
@@ -19,4 +19,4 @@ class Base(BaseStore):
     def pooled(self) -> bool: ...
 
     @abstractmethod
-    def async_link(self, purpose: str, seconds: float = ...) -> AsyncLink: ...
+    def async_connection(self, purpose: str, seconds: float = ...) -> AsyncPostgresConnection: ...

@@ -5,7 +5,7 @@ Runs end all the time and insert into `rota.history`, while people may read it f
 table and then attached, which needs no such lock. `drop_old_history.py` drops old days.
 """
 
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 
 AHEAD = 8
 """The number of days that are created in advance, without today."""
@@ -60,20 +60,20 @@ def older_than(seconds: str) -> str:
     return f"{DAY} < to_char((clock_timestamp() at time zone 'utc') - make_interval(secs => {seconds}), 'YYYYMMDD')"
 
 
-def make_days(first: int, last: int) -> Steps[None]:
+def make_days(first: int, last: int) -> Queries[None]:
     """Creates missing tables for the days `first` to `last`, counted from today (UTC) by the store's clock."""
     for day, start, end in (yield Query(MISSING, [first, last])):
         yield Query(_MAKE.format(day=day, start=start, end=end, storage=_STORAGE))
 
 
 @transaction()
-def make_history() -> Steps[None]:
+def make_history() -> Queries[None]:
     """Creates the tables for today and the next days."""
     yield from make_days(0, AHEAD)
 
 
 @transaction()
-def prepare_history() -> Steps[None]:
+def prepare_history() -> Queries[None]:
     """`make_history` for a migration. A role that may not create tables leaves the next days to the schedulers."""
     ((needed,),) = yield Query(f"select has_schema_privilege('rota', 'create') or ({TODAY_TABLE}) is null")
     if needed:

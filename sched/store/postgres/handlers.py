@@ -13,7 +13,7 @@ from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes
 from rota.sched.model.states import is_queued
 from rota.sched.store.postgres.fragments.clauses import ADD_QUEUES
 from rota.sched.store.postgres.fragments.conditions import state_that
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 lazy from rota.sched.base.errors import NotFound
 
 ANNOUNCE = """
@@ -44,7 +44,7 @@ order by h.seen_at desc, h.app
 """Only one row of each app has the app's queues, or the answer would grow with handlers times queues."""
 
 
-def write_handlers(handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[None]:
+def write_handlers(handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Queries[None]:
     handlers = sorted(handlers, key=lambda h: (h.name, h.app))
     yield Query(ADD_QUEUES, [sorted({*queues, *(h.queue for h in handlers)})])
     yield Query(
@@ -61,34 +61,32 @@ def write_handlers(handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Ste
     yield Query(SERVE, [list(queues), sorted({h.app for h in handlers})])
 
 
-def write_declarations_of(row: Announced) -> Steps[None]:
+def write_declarations_of(row: Announced) -> Queries[None]:
     yield Query(
         "update rota.handler set options = %s, declarations = %s where name = %s and app = %s",
         [Jsonb(dict(row.options)), Jsonb(row.declarations), row.name, row.app],
     )
 
 
-def live_workers() -> Steps[list[int]]:
-    return [
-        member for (member,) in (yield Query("select id from rota.member where state = 'live' and kind = 'worker'"))
-    ]
+def live_workers() -> Queries[list[int]]:
+    return [node for (node,) in (yield Query("select id from rota.member where state = 'live' and kind = 'worker'"))]
 
 
-def known_handlers(names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
+def known_handlers(names: Sequence[str] | None) -> Queries[dict[str, HandlerRow]]:
     wanted = None if names is None else [split_handler(name)[1] for name in names]
     return latest((yield from announced(wanted)), names)
 
 
-def no_such_queue(name: str) -> Steps[NotFound]:
+def no_such_queue(name: str) -> Queries[NotFound]:
     known = yield Query("select distinct queue from rota.served order by 1 limit 1000")
     return unknown("queue", name, [each for (each,) in known])
 
 
-def clashes_now() -> Steps[list[Clash]]:
+def clashes_now() -> Queries[list[Clash]]:
     return clashes((yield from announced(None, LATELY)))
 
 
-def announced(names: Sequence[str] | None, age: timedelta | None = None) -> Steps[list[Announced]]:
+def announced(names: Sequence[str] | None, age: timedelta | None = None) -> Queries[list[Announced]]:
     """The handlers with these short names, the latest announcement first. `age` leaves out older ones."""
     rows = [Announced(*row) for row in (yield Query(ANNOUNCED, {"names": names, "age": age}))]
     queues = {row.app: row.queues for row in rows if row.queues is not None}
@@ -104,5 +102,5 @@ select (select count(*) from rota.run where queue = %(queue)s and {state_that(is
 
 
 @transaction(single=True, again=True, reads=True)
-def queue_length(queue: str) -> Steps[int]:
+def queue_length(queue: str) -> Queries[int]:
     return int((yield Query(LENGTH, {"queue": queue}))[0][0])

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from psycopg import errors
 from rota.sched.base.errors import Unreachable
 from rota.sched.base.version import __version__
-from rota.sched.store.common.live_members import refuse_if_live
+from rota.sched.store.common.live_nodes import refuse_if_live
 from rota.sched.store.common.migration_progress import reported
 from rota.sched.store.postgres import versions
 from rota.sched.store.postgres.connections import engines
@@ -31,7 +31,7 @@ PAUSE_SECONDS = 1.5
 _LOCK = f"select pg_advisory_xact_lock({int.from_bytes(b'rota')});\nset local lock_timeout = '500ms';\n"
 """Waits for the migrations of other hosts. The lock ends with the transaction, so it works behind PgBouncer.
 
-The timeout is the longest wait for a table, because members queue up behind a waiting migration.
+The timeout is the longest wait for a table, because nodes queue up behind a waiting migration.
 """
 
 _BEGINNING = """
@@ -48,7 +48,7 @@ _LIVE = """
 select kind, host, pid, version from rota.member m
 where state = 'live' and beat_at > clock_timestamp() - make_interval(secs => coalesce(to_jsonb(m) ->> 'lease_s', '15')::float8) order by id
 """
-"""The schedulers and workers (*members*) whose last heartbeat is recent enough for them to count as running.
+"""The schedulers and workers (*nodes*) whose last heartbeat is recent enough for them to count as running.
 
 It reads `lease_s` through JSON, because the earliest schemas lack that column.
 """
@@ -57,7 +57,7 @@ It reads `lease_s` through JSON, because the earliest schemas lack that column.
 def upgrade(url: str) -> str:
     """Upgrades the schema in one transaction and under a lock. Returns its version, which may be that of the next release.
 
-    Raises NotMigrated if the schema is too new, Refused if members have to stop first, and Unreachable if a table stays locked.
+    Raises NotMigrated if the schema is too new, Refused if nodes have to stop first, and Unreachable if a table stays locked.
     """
     engine = engines.engine(Hosts(f"postgresql://{url.partition('://')[2]}"), "migrate", 1)
     for _ in range(TRIES):
@@ -88,7 +88,7 @@ def _upgrade(connection: sa.Connection) -> str:
     if not versions.is_outdated(schema):  # it is newer if the deployment was rolled back to this release
         versions.require(schema)
         return schema.version
-    if "" < schema.version < versions.LATEST:  # 0901 declares a member dead that joins after this check
+    if "" < schema.version < versions.LATEST:  # 0901 declares a node dead that joins after this check
         refuse_if_live(connection.execute(sa.text(_LIVE)).all())
     for script in migrations(schema.version, versions.LATEST):
         _run(connection, script)

@@ -18,7 +18,7 @@ from rota.sched.store.postgres.connections.listener import AGAIN_SECONDS, Subscr
 from rota.sched.store.postgres.fragments.notify import CANCEL_NOTE, JOBS, NEEDS_NOTE, SLOT_NOTE, TURNS, WAKE_CHANNEL
 from rota.sched.store.protocol import PATIENCE
 lazy from rota.sched.store.postgres.base import Base
-lazy from rota.sched.store.postgres.connections.link import AsyncLink
+lazy from rota.sched.store.postgres.connections.connection import AsyncPostgresConnection
 
 log = logging.getLogger(__name__)
 
@@ -50,30 +50,32 @@ async def follow(
             echoes[note] = asyncio.get_running_loop().call_later(pauses[0], heard, note, pauses[1:])
 
     echoes: dict[str, asyncio.TimerHandle] = {}
-    link = store.async_link("listen")
+    connection = store.async_connection("listen")
     while True:
         await store.listener.listen(Subscription([WAKE_CHANNEL], heard, hearing))
         log.info(
             "the store is behind a pooler, so schedulers poll for due jobs: set ROTA_STORE_DIRECT for notifications"
         )
         try:
-            await _follow_commits(link, hear, asleep)
+            await _follow_commits(connection, hear, asleep)
         except Exception as error:  # noqa: BLE001 - the scheduler works without this
             log.warning("cannot look for commits, so schedulers poll for due jobs once a second: %s", error)
         finally:
-            await link.close()
+            await connection.close()
         await asyncio.sleep(AGAIN_SECONDS)
 
 
-async def _follow_commits(link: AsyncLink, hear: Callable[[Hint], None], asleep: Callable[[], bool]) -> NoReturn:
+async def _follow_commits(
+    connection: AsyncPostgresConnection, hear: Callable[[Hint], None], asleep: Callable[[], bool]
+) -> NoReturn:
     """Reports any commit on the server. `pg_current_snapshot()` shows one without reading a table."""
     seen = None
     while True:
         await asyncio.sleep(PROBE_SECONDS)
         if asleep():
-            connection = await link.connection()
-            connection.deadline = time.monotonic() + PATIENCE
-            snapshot = await (await connection.execute("select pg_current_snapshot()::text")).fetchone()
+            driver = await connection.driver_connection()
+            driver.deadline = time.monotonic() + PATIENCE
+            snapshot = await (await driver.execute("select pg_current_snapshot()::text")).fetchone()
             if snapshot != seen:
                 seen = snapshot
                 hear(Hint("commit"))

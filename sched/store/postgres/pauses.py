@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from rota.sched.store.pauses import COLUMNS, PauseKind, StoredPause
 from rota.sched.store.postgres.fragments.columns import tick
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 
 FIELDS = f"p.paused_by, {tick('p.paused_at')}, p.paused_reason, {tick('p.paused_until')}"
 """SQL for the fields of a `StoredPause`, from the row `p`."""
@@ -57,12 +57,12 @@ def of_queue(queue: str, column: str) -> str:
     return f"case when {queue}.paused then {_column(column, 'limit', f"'queue:' || {queue}.name")} end"
 
 
-def read_pause(kind: PauseKind, target: str) -> Steps[StoredPause]:
+def read_pause(kind: PauseKind, target: str) -> Queries[StoredPause]:
     """Call this after the statement that locks the target. That statement would not see a pause for which it has waited."""
     return next((StoredPause(*row) for row in (yield Query(_READ, [kind, target]))), StoredPause())
 
 
-def write_pauses(kind: PauseKind, pauses: Mapping[str, StoredPause | None]) -> Steps[None]:
+def write_pauses(kind: PauseKind, pauses: Mapping[str, StoredPause | None]) -> Queries[None]:
     """Stores pauses by their targets. None deletes a pause."""
     for target, pause in sorted(pauses.items()):
         if pause:

@@ -6,7 +6,7 @@ Postgres looks for a table first in the schema that has the name of the role, an
 
 from rota.sched.store import table_names
 from rota.sched.store.postgres.versions import LATEST, VERSION
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 from rota.sched.store.views import Check
 
 OWN_TABLES = "|".join([*table_names.POSTGRES, r"history_(\d{8}|rest)"])
@@ -35,7 +35,7 @@ where nspname = 'public' and (has_schema_privilege(oid, 'create') or exists (sel
 """
 
 
-def keep_search_path() -> Steps[str | None]:
+def keep_search_path() -> Queries[str | None]:
     """Lets a role named `rota` find its tables as it did before Rota's schema existed. Returns what it has done."""
     if not (found := (yield Query(_WOULD_HIDE))):
         return None
@@ -48,7 +48,7 @@ def keep_search_path() -> Steps[str | None]:
     )
 
 
-def search_path_checks() -> Steps[list[Check]]:
+def search_path_checks() -> Queries[list[Check]]:
     """Warns if Rota's schema is in the way of the user's tables."""
     if not (affected := (yield Query(_AFFECTED))):
         return []

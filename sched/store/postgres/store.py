@@ -1,4 +1,4 @@
-"""PostgresStore: the parts of the Postgres store, with its links, engines and migrations."""
+"""PostgresStore: the parts of the Postgres store, with its connections, engines and migrations."""
 
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, closing, suppress
@@ -15,11 +15,11 @@ from rota.sched.base.urls import direct_url, shown, split_url
 from rota.sched.store.common.forbid_commit import causes
 from rota.sched.store.first_use import method, static
 from rota.sched.store.postgres.base import Base
-from rota.sched.store.postgres.connections.direct import ListenLink, check_direct
+from rota.sched.store.postgres.connections.connection import AsyncPostgresConnection, PostgresConnection, driving
+from rota.sched.store.postgres.connections.direct import ListenConnection, check_direct
 from rota.sched.store.postgres.connections.errors import day_is_missing
-from rota.sched.store.postgres.connections.forbid_commit import seal
+from rota.sched.store.postgres.connections.forbid_commit import forbid_commit
 from rota.sched.store.postgres.connections.hosts import Hosts, for_libpq
-from rota.sched.store.postgres.connections.link import AsyncLink, Link, driving
 from rota.sched.store.postgres.connections.listener import Listener
 from rota.sched.store.postgres.connections.plain_rows import PlainRows
 from rota.sched.store.postgres.connections.pooler_headroom import Headroom
@@ -27,7 +27,7 @@ from rota.sched.store.postgres.connections.watch_ends import EndWatcher
 from rota.sched.store.postgres.create_history_days import make_history, prepare_history
 from rota.sched.store.postgres.jobs import submit
 from rota.sched.store.protocol import PATIENCE
-from rota.sched.store.transaction import Query, Steps, Transaction, Work, apart, run_awaited, run_now
+from rota.sched.store.transaction import Queries, Query, SyncOrAsync, Transaction, apart, run_awaited, run_now
 lazy import sqlalchemy as sa
 lazy from rota.sched.model.attempts import End, Standing
 lazy from rota.sched.model.edits import Change, Resume, Update
@@ -47,7 +47,7 @@ lazy from rota.sched.store.postgres.runs import begin_and_end, claim, earlier, r
 lazy from rota.sched.store.postgres.schedules import apply, backfill, calendars, fire_schedules
 lazy from rota.sched.store.postgres.search_path import keep_search_path, search_path_checks
 lazy from rota.sched.store.postgres.steps import start_signals, steps, streams
-lazy from rota.sched.store.postgres.upkeep import events, housekeeping, members, overdue, recipients, sweep
+lazy from rota.sched.store.postgres.upkeep import events, housekeeping, nodes, overdue, recipients, sweep
 lazy from rota.sched.store.user_writes import Patience, Write
 lazy from rota.sched.store.views import Check, Row
 lazy from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
@@ -67,23 +67,29 @@ class PostgresStore(Base):
         self.url, self._hosts = _parse(url, "store URL")
         self.masked_url = f"{url.partition('://')[0]}://{mask(url).partition('://')[2]}"
         self._direct_url = direct or direct_url()
-        self._headroom = Headroom(self.link("headroom"))
-        self.listener = Listener(partial(self._listen_link, AsyncLink, "listen"))
+        self._headroom = Headroom(self.connection("headroom"))
+        self.listener = Listener(partial(self._listen_connection, AsyncPostgresConnection, "listen"))
 
     @cached_property
     def _direct(self) -> Hosts | None:
         """The hosts of ROTA_STORE_DIRECT. Raises UsageError for an invalid URL, which concerns only those who listen."""
         return _parse(self._direct_url, "ROTA_STORE_DIRECT")[1] if self._direct_url else None
 
-    def _listen_link(self, kind: type[Link | AsyncLink], purpose: str) -> ListenLink:
-        return ListenLink(kind(self._hosts, purpose), self._direct and kind(self._direct, purpose))
+    def _listen_connection(
+        self, kind: type[PostgresConnection | AsyncPostgresConnection], purpose: str
+    ) -> ListenConnection:
+        return ListenConnection(kind(self._hosts, purpose), self._direct and kind(self._direct, purpose))
 
     def check_direct(self) -> Check | None:
         try:
             hosts = self._direct
         except UsageError as error:
             return Check("notifications", "failed", str(error), "correct it, or unset it")
-        return check_direct(self.link("check"), Link(hosts, "check"), mask(self._direct_url)) if hosts else None
+        return (
+            check_direct(self.connection("check"), PostgresConnection(hosts, "check"), mask(self._direct_url))
+            if hosts
+            else None
+        )
 
     @property
     def deaf(self) -> bool:
@@ -95,23 +101,23 @@ class PostgresStore(Base):
         """Whether the latest connection has led to a pooler in transaction mode."""
         return self._hosts.pooled
 
-    def link(self, purpose: str, seconds: float = PATIENCE) -> Link:
-        return Link(self._hosts, purpose, seconds)
+    def connection(self, purpose: str, seconds: float = PATIENCE) -> PostgresConnection:
+        return PostgresConnection(self._hosts, purpose, seconds)
 
-    def async_link(self, purpose: str, seconds: float = PATIENCE) -> AsyncLink:
-        return AsyncLink(self._hosts, purpose, seconds)
+    def async_connection(self, purpose: str, seconds: float = PATIENCE) -> AsyncPostgresConnection:
+        return AsyncPostgresConnection(self._hosts, purpose, seconds)
 
     def without_lock_waits[T](self, txn: Transaction[T]) -> Transaction[T]:
         seconds = min(txn.lock_seconds, 0.1)
 
-        def own_steps() -> Steps[T]:
+        def own_queries() -> Queries[T]:
             yield Query(f"set local lock_timeout = {seconds * 1000:.0f}")
-            return (yield from txn.steps())
+            return (yield from txn.queries())
 
-        return replace(txn, steps=own_steps, single=False, lock_seconds=seconds)
+        return replace(txn, queries=own_queries, single=False, lock_seconds=seconds)
 
     def end_watcher(self) -> EndWatcher:
-        return EndWatcher(partial(self._listen_link, Link, "wait"))
+        return EndWatcher(partial(self._listen_connection, PostgresConnection, "wait"))
 
     def engine(self, purpose: str, size: int) -> sa.Engine:
         return engines.engine(self._hosts, purpose, size)
@@ -119,8 +125,8 @@ class PostgresStore(Base):
     def async_engine(self, purpose: str, size: int) -> AsyncEngine:
         return engines.async_engine(self._hosts, purpose, size)
 
-    def seal(self, connection: sa.Connection) -> AbstractContextManager[None]:
-        return seal(connection, self._headroom)
+    def forbid_commit(self, connection: sa.Connection) -> AbstractContextManager[None]:
+        return forbid_commit(connection, self._headroom)
 
     def run_on[T](self, connection: object, txn: Transaction[T]) -> T:
         try:
@@ -147,26 +153,26 @@ class PostgresStore(Base):
         """
         txn = self.change(target, change)
 
-        def own_steps() -> Steps[T]:
+        def own_queries() -> Queries[T]:
             if isinstance(change, Update) and isinstance(queue := change.parts.get("queue"), str):
                 yield from submit.add_queues_apart(self, [check_name(queue, "queue")])
-            done: Any = yield from txn.steps()
+            done: Any = yield from txn.queries()
             if isinstance(change, Update):
                 yield from wake_at_commit(done.job_id)
             elif isinstance(change, Resume):
                 yield from wake_at_commit(None if change.queue else done.id)
             return cast("T", done)
 
-        return txn.with_steps(own_steps)
+        return txn.with_queries(own_queries)
 
     def borrowed_limits(self, change: LimitChange) -> Transaction[list[Row]]:
         txn = self.limits(change)
 
-        def own_steps() -> Steps[list[Row]]:
+        def own_queries() -> Queries[list[Row]]:
             yield from wake_at_commit(None)  # for the runs that the change makes ready
-            return (yield from txn.steps())
+            return (yield from txn.queries())
 
-        return txn.with_steps(own_steps)
+        return txn.with_queries(own_queries)
 
     def _add_day(self, cause: BaseException | None, error: Exception) -> None:
         """Creates today's table of history, if its absence made a statement on a caller's connection fail.
@@ -186,11 +192,11 @@ class PostgresStore(Base):
 
     def _drive[T](
         self, connection: sa.Connection | AsyncConnection, sync: sa.Connection, txn: Transaction[T]
-    ) -> Work[T]:
+    ) -> SyncOrAsync[T]:
         if not connection.in_transaction():
             yield connection.begin()
         try:
-            return (yield from driving(_rows(sync), txn.steps()))
+            return (yield from driving(_rows(sync), txn.queries()))
         except errors.ReadOnlySqlTransaction:
             yield connection.invalidate()
             raise
@@ -226,17 +232,17 @@ class PostgresStore(Base):
 
     def migrate(self) -> str:
         version = upgrade(self.url)
-        with closing(self.link("migrate")) as link:
-            link.run(prepare_history())
+        with closing(self.connection("migrate")) as connection:
+            connection.run(prepare_history())
         return version
 
     def keep_users_tables(self) -> str | None:
-        with closing(self.link("migrate")) as link:
-            return link.run(Transaction("search_path", keep_search_path, pinned=False))
+        with closing(self.connection("migrate")) as connection:
+            return connection.run(Transaction("search_path", keep_search_path, use_indexes=False))
 
     def side_effects(self) -> list[Check]:
-        with closing(self.link("migrate")) as link:
-            return link.run(Transaction("search_path", search_path_checks, pinned=False, reads=True))
+        with closing(self.connection("migrate")) as connection:
+            return connection.run(Transaction("search_path", search_path_checks, use_indexes=False, reads=True))
 
     @staticmethod
     def migration_sql() -> str:
@@ -304,12 +310,12 @@ class PostgresStore(Base):
     status = method(lambda: lists.status)
     rows = static(lambda: lists.rows)
 
-    figures = static(lambda: members.figures)
-    live_members = static(lambda: members.live_members)
-    join = static(lambda: members.join)
-    beat = static(lambda: members.beat)
-    leave = method(lambda: members.leave)
-    identity = static(lambda: members.identity)
+    figures = static(lambda: nodes.figures)
+    live_nodes = static(lambda: nodes.live_nodes)
+    join = static(lambda: nodes.join)
+    beat = static(lambda: nodes.beat)
+    leave = method(lambda: nodes.leave)
+    identity = static(lambda: nodes.identity)
 
     with_edges = static(lambda: needs.with_edges)
     unfit = static(lambda: needs.unfit)
@@ -437,8 +443,8 @@ class PostgresStore(Base):
     keep_mailbox = static(lambda: mailboxes.keep_mailbox)
     drop_mailbox = static(lambda: mailboxes.drop_mailbox)
     post = static(lambda: mailboxes.post)
-    take_letters = static(lambda: mailboxes.take_letters)
-    count_letters = static(lambda: mailboxes.count_letters)
+    take_messages = static(lambda: mailboxes.take_messages)
+    count_messages = static(lambda: mailboxes.count_messages)
     used_keys = static(lambda: find_job.used_keys)
     queue_length = static(lambda: handlers.queue_length)
     note_starts = static(lambda: run_starts.note_starts)
@@ -515,7 +521,7 @@ class PostgresStore(Base):
     drop_guards = static(lambda: erase.drop_guards)
     unname_messages = static(lambda: erase.unname_messages)
 
-    keep_house = method(lambda: housekeeping.keep_house)
+    run_housekeeping = method(lambda: housekeeping.run_housekeeping)
 
 
 if TYPE_CHECKING:

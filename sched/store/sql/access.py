@@ -7,13 +7,13 @@ from typing import Any
 import sqlalchemy as sa
 from rota.sched.model.access import Right, Sender, covered, forbidden
 from rota.sched.store.sql import tables as t
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 lazy from rota.sched.base.errors import Refused
 lazy from rota.sched.store.sql.base import Base
 
 
 @transaction()
-def access(allow: Sequence[Right] = (), revoke: Sequence[Right] = ()) -> Steps[list[Right]]:
+def access(allow: Sequence[Right] = (), revoke: Sequence[Right] = ()) -> Queries[list[Right]]:
     known = yield from all_rights()
     new = [right for right in dict.fromkeys(allow) if right not in known]
     if new:
@@ -24,17 +24,17 @@ def access(allow: Sequence[Right] = (), revoke: Sequence[Right] = ()) -> Steps[l
     return sorted([*new, *gone] if allow or revoke else known, key=str)
 
 
-def all_rights() -> Steps[list[Right]]:
+def all_rights() -> Queries[list[Right]]:
     a = t.access.c
     return [Right(*row) for row in (yield Query(sa.select(a.amqp_user, a.action, a.handler, a.queue, a.tenant)))]
 
 
-def allowed(sender: Sender | None, job: Any) -> Steps[bool]:
+def allowed(sender: Sender | None, job: Any) -> Queries[bool]:
     """Whether a sender has the rights that it needs on a job or run."""
     return sender is None or covered((yield from all_rights()), sender, job)
 
 
-def unsubmittable(store: Base, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]:
+def unsubmittable(store: Base, jobs: Sequence[tuple[str, str, str, str | None]]) -> Queries[dict[int, Refused]]:
     refusals: dict[int, Refused] = {}
     for n, (user, handler, queue, tenant) in enumerate(jobs):
         job = SimpleNamespace(handler=handler, queue=queue, tenant=tenant, submitter=user)
@@ -45,14 +45,14 @@ def unsubmittable(store: Base, jobs: Sequence[tuple[str, str, str, str | None]])
     return refusals
 
 
-def permitted(sender: Sender | None, job_id: str) -> Steps[bool]:
+def permitted(sender: Sender | None, job_id: str) -> Queries[bool]:
     rows: Iterable[Any] = yield Query(sa.select(t.job).where(t.job.c.id == job_id))
     runs: Iterable[Any] = yield Query(sa.select(t.run).where(t.run.c.job_id == job_id))
     rights = yield from all_rights()
     return any(covered(rights, sender, row) for row in (*rows, *runs))
 
 
-def jobs_of_tenant(ids: Sequence[str], tenant: str) -> Steps[list[str]]:
+def jobs_of_tenant(ids: Sequence[str], tenant: str) -> Queries[list[str]]:
     stored = sa.select(t.job.c.id, t.job.c.tenant).where(t.job.c.id.in_(ids))
     claimed = sa.select(t.run.c.job_id, t.run.c.tenant).where(t.run.c.job_id.in_(ids))
     return [job_id for job_id, its in (yield Query(sa.union(stored, claimed))) if its == tenant]

@@ -13,13 +13,13 @@ from rota.sched.model.limits.admission import AGAIN, HeldGroup, Slot, Turns
 from rota.sched.model.run import Run
 from rota.sched.model.states import is_pending, is_under_way, states_that, takes_slot
 from rota.sched.store.common.limits.admission import free_of
-from rota.sched.store.common.limits.find_turns import look
+from rota.sched.store.common.limits.next_starts import look
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, in_portions
 from rota.sched.store.sql.held import hold_paused
 from rota.sched.store.sql.limits import gates_of
 from rota.sched.store.sql.on_conflict import replacements, without_stopped
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 lazy from rota.sched.store.sql.base import Base
 
 _j, _r = t.job.c, t.run.c
@@ -46,11 +46,11 @@ _IN_TURN = _HELD.order_by(None).order_by(_r.begun_at.is_(None), _r.due_at)
 """For runs that must not overlap. One that has begun goes on first, although a sleep has made it due later."""
 
 
-def occupied() -> Steps[list[Slot]]:
+def occupied() -> Queries[list[Slot]]:
     return [Slot(limits, state != "waiting", *rest) for limits, state, *rest in (yield Query(_SLOTS))]
 
 
-def free_jobs(store: Base, ids: Sequence[str]) -> Steps[set[str]]:
+def free_jobs(store: Base, ids: Sequence[str]) -> Queries[set[str]]:
     jobs = sa.select(t.job.c.id).where(t.job.c.id.in_(ids))
     locked = {job_id for (job_id,) in (yield Query(jobs))} - {
         job_id for (job_id,) in (yield Query(jobs.with_for_update(skip_locked=True)))
@@ -67,12 +67,12 @@ def free_jobs(store: Base, ids: Sequence[str]) -> Steps[set[str]]:
     return free_of({*ids} - locked - firing, busy)
 
 
-def ahead(limits: str, due_at: str, most: int, priority: int) -> Steps[int]:
+def ahead(limits: str, due_at: str, most: int, priority: int) -> Queries[int]:
     held = sa.select(sa.func.count()).where(_r.waits_for == "limit", t.in_group(limits, priority), _r.due_at < due_at)
     return min(most, (yield Query(held))[0][0])
 
 
-def held_groups(most: int) -> Steps[list[HeldGroup]]:
+def held_groups(most: int) -> Queries[list[HeldGroup]]:
     found = []
     for what in ("limit", "pause"):
         rows = yield Query(_GROUPS.where(_r.waits_for == what))
@@ -80,7 +80,7 @@ def held_groups(most: int) -> Steps[list[HeldGroup]]:
     return found
 
 
-def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
+def held_between(low: str, high: str, most: int) -> Queries[list[str]]:
     found: list[str] = []
     while len(found) < most:
         rows = yield Query(_BETWEEN, {"low": found[-1] if found else low, "high": high})
@@ -90,12 +90,12 @@ def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
     return found[:most]
 
 
-def held_in(gates: Sequence[str], most: int) -> Steps[list[HeldGroup]]:
+def held_in(gates: Sequence[str], most: int) -> Queries[list[HeldGroup]]:
     rows = yield from in_portions(_GROUPS_IN, gates)
     return [HeldGroup(limits, min(most, held), since, priority=level or 0) for limits, held, since, level in rows]
 
 
-def cost_arguments(gates: Sequence[str], most: int | None, priority: int) -> Steps[list[tuple[str, str, str | None]]]:
+def cost_arguments(gates: Sequence[str], most: int | None, priority: int) -> Queries[list[tuple[str, str, str | None]]]:
     runs = sa.select(_r.limits, _r.handler, _r.args)
     if most is None:
         return (yield from in_portions(runs.where(_PUBLISHED, _r.state != "running", _r.limits.in_(KEYS)), gates))
@@ -106,13 +106,13 @@ def cost_arguments(gates: Sequence[str], most: int | None, priority: int) -> Ste
     return found
 
 
-def withdraw_groups(store: Base, name: str, gates: Sequence[str]) -> Steps[None]:  # noqa: ARG001 - the gates have the name
+def withdraw_groups(store: Base, name: str, gates: Sequence[str]) -> Queries[None]:  # noqa: ARG001 - the gates have the name
     now = yield from store.now()
     runs = yield from store.lock_free_runs(_PUBLISHED, _r.state != "running", _r.limits.in_(gates))
     yield from store.write(run.withdrawn(now) for run in runs)
 
 
-def next_starts(store: Base, now: datetime, most: int, *, dry: bool = True) -> Steps[Turns]:
+def next_starts(store: Base, now: datetime, most: int, *, dry: bool = True) -> Queries[Turns]:
     """Decides which held runs may start now, but does not start them.
 
     Unless `dry`, it also takes back runs that use up a limit in a queue without workers.
@@ -123,7 +123,7 @@ def next_starts(store: Base, now: datetime, most: int, *, dry: bool = True) -> S
     return (yield from look(store, store.bookmarks, going, now, most, dry=dry))
 
 
-def admit(store: Base, member: int, most: int) -> Steps[list[Run]]:
+def admit(store: Base, node: int, most: int) -> Queries[list[Run]]:
     """Starts held runs whose limits have room.
 
     A run whose gates are outdated does not start. It returns to the schedulers, whose next claim computes new gates.
@@ -143,4 +143,4 @@ def admit(store: Base, member: int, most: int) -> Steps[list[Run]]:
         limits = yield from store.named_limits(list(states))
         yield from store.write_limits({name: replace(limits[name], state=state) for name, state in states.items()})
     starting = [run._replace(due_at=min(run.due_at, rfc3339(at))) for run in starting]  # see backfill.GIVE_WAY
-    return (yield from store.dispatch(starting, member, rfc3339(at)))
+    return (yield from store.dispatch(starting, node, rfc3339(at)))

@@ -18,7 +18,7 @@ from rota.sched.model.run import Run, claimed
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.limits import limits_of
 from rota.sched.store.sql.steps import clear_expiry
-from rota.sched.store.transaction import Query, Steps, first_value
+from rota.sched.store.transaction import Queries, Query, first_value
 lazy from rota.sched.store.sql.base import Base
 lazy from rota.sched.timing.schedule import Schedule
 
@@ -31,7 +31,7 @@ _STATE = sa.case(
 _RECORDED = sa.select(_r.scheduled_for, _STATE, _r.reason, sa.func.coalesce(_r.ended_at, _r.due_at), t.BACKFILLED)
 
 
-def recorded(job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[Recorded]]:  # noqa: ARG001 - ticks have an index
+def recorded(job_id: str, first: str, last: str, *, glance: bool) -> Queries[list[Recorded]]:  # noqa: ARG001 - ticks have an index
     mine = _RECORDED.where(_r.job_id == job_id)
     earlier = mine.where(_r.scheduled_for < first, _r.state == "skipped", _r.reason.contains(SERIES))
     rows = yield Query(earlier.order_by(_r.scheduled_for.desc()).limit(1))  # the schedule's lock keeps it in place
@@ -39,11 +39,11 @@ def recorded(job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[
     return [Recorded(*row) for row in rows]
 
 
-def kept_seconds() -> Steps[float | None]:
+def kept_seconds() -> Queries[float | None]:
     return first_value(sa.select(t.store.c.keep_s))
 
 
-def add_fills(store: Base, job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:
+def add_fills(store: Base, job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Queries[None]:
     (job,) = yield Query(sa.select(t.job).where(t.job.c.id == job_id))
     runs = [
         claimed(job, fill.tick, fill.due_at, fill.ready_at)._replace(
@@ -67,7 +67,7 @@ def add_fills(store: Base, job_id: str, schedule: Schedule, fills: Sequence[Fill
         yield from _move_series(store, schedule, old)
 
 
-def _move_series(store: Base, schedule: Schedule, old: Run) -> Steps[None]:
+def _move_series(store: Base, schedule: Schedule, old: Run) -> Queries[None]:
     """Keeps the record of a series of skipped ticks, after a backfilled run has replaced its row.
 
     One row stands for the whole series. This stores the rest of the series under its first tick that has no row.

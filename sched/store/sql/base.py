@@ -13,18 +13,18 @@ from rota.sched.base.errors import Superseded
 from rota.sched.model.on_cancel import OUTCOMES
 from rota.sched.model.run import Run
 from rota.sched.store.base import BaseStore
-from rota.sched.store.common.limits.find_turns import Bookmarks
+from rota.sched.store.common.limits.next_starts import Bookmarks
 from rota.sched.store.features import Watcher
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, locking, portions
 from rota.sched.store.sql.large_args import brief
-from rota.sched.store.transaction import Query, Steps, Transaction, transaction
+from rota.sched.store.transaction import Queries, Query, Transaction, transaction
 from rota.sched.store.values import Event
 from rota.sched.store.views import Check, Filter
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.limits.admission import Turns
 lazy from rota.sched.model.urgent import Rooms
-lazy from rota.sched.store.protocol import AsyncLink
+lazy from rota.sched.store.protocol import AsyncStoreConnection
 
 CLOCKS = {
     "mysql": "select utc_timestamp(6)",
@@ -34,7 +34,7 @@ CLOCKS = {
 """The statement that reads the clock of each server. SQLite has no server, so its clock is that of this host."""
 
 # Frequent statements are built once, because that takes SQLAlchemy longer than the database needs to run them.
-_ALIVE = sa.select(t.member.c.id).where(t.member.c.id == sa.bindparam("member"), t.member.c.state == "live")
+_ALIVE = sa.select(t.member.c.id).where(t.member.c.id == sa.bindparam("node"), t.member.c.state == "live")
 _CHECK_LIVE = _ALIVE.with_for_update(read=True)
 _COUNT_ON = sa.update(t.number).values(last=t.number.c.last + sa.bindparam("count"))
 _LAST = sa.select(t.number.c.last)
@@ -101,22 +101,22 @@ class Base(BaseStore):
         return []
 
     @staticmethod
-    def keys_of(ids: Sequence[str]) -> Steps[dict[str, str]]:  # noqa: ARG004 - keys are stored as hashes
+    def keys_of(ids: Sequence[str]) -> Queries[dict[str, str]]:  # noqa: ARG004 - keys are stored as hashes
         yield from ()
         return {}
 
     @transaction(reads=True)
-    def used_keys(self, keys: Sequence[str]) -> Steps[list[str]]:
+    def used_keys(self, keys: Sequence[str]) -> Queries[list[str]]:
         found = []
         for key in keys:
             found += [key] if (yield from self.jobs_with_key(key)) else []
         return found
 
-    def holds(self, key: RunKey, fence: int) -> Steps[bool]:
+    def holds(self, key: RunKey, fence: int) -> Queries[bool]:
         rows = yield from self.rows("run", Filter(job=key.job_id, tick=key.scheduled_for))
         return any(row["state"] == "running" and row["fence"] == fence for row in rows)
 
-    def now(self) -> Steps[str]:
+    def now(self) -> Queries[str]:
         """The store's time."""
         if self.dialect not in CLOCKS:
             return rfc3339(self.adjust(datetime.now(UTC)))
@@ -124,7 +124,7 @@ class Base(BaseStore):
         return rfc3339(self.adjust(time.replace(tzinfo=UTC)))
 
     @staticmethod
-    def numbers(count: int) -> Steps[list[int]]:
+    def numbers(count: int) -> Queries[list[int]]:
         """The next numbers of the store's counter. Others who need numbers wait until this transaction ends.
 
         Such a number identifies one publication of a run (*dispatch number*), one attempt (*fence*), or one event.
@@ -134,23 +134,23 @@ class Base(BaseStore):
         return list(range(last - count + 1, last + 1))
 
     @staticmethod
-    def check_live(member: int) -> Steps[None]:
+    def check_live(node: int) -> Queries[None]:
         """Locks the row of the calling scheduler or worker, so that no scheduler declares it dead meanwhile.
 
         Raises Superseded if it has already been declared dead, or has left.
         """
-        if not (yield Query(_CHECK_LIVE, {"member": member})):
-            raise Superseded(f"process {member} was declared dead: it must join again")
+        if not (yield Query(_CHECK_LIVE, {"node": node})):
+            raise Superseded(f"process {node} was declared dead: it must join again")
 
     @staticmethod
-    def lock_runs(*where: Any, job: str | None = None) -> Steps[list[Run]]:
+    def lock_runs(*where: Any, job: str | None = None) -> Queries[list[Run]]:
         """Locks the selected runs, of all jobs or of one, in the order of their keys."""
         runs = _RUNS.where(*where)
         locked = runs.with_for_update() if job is None else locking(runs.where(t.run.c.job_id == job), t.run)
         return [Run(*row) for row in (yield Query(locked))]
 
     @staticmethod
-    def lock_free_runs(*where: Any, whole: bool = True) -> Steps[list[Run]]:
+    def lock_free_runs(*where: Any, whole: bool = True) -> Queries[list[Run]]:
         """Like `lock_runs`, but skips locked runs.
 
         A user's transaction can lock a run for as long as it likes (`on_conflict`), and must not hold up the others.
@@ -161,7 +161,7 @@ class Base(BaseStore):
     @staticmethod
     def free_runs_of(
         keys: Collection[RunKey], *, whole: bool = True
-    ) -> Steps[tuple[dict[RunKey, Run], dict[RunKey, Run]]]:
+    ) -> Queries[tuple[dict[RunKey, Run], dict[RunKey, Run]]]:
         """Like `runs_of`, but does not wait. Returns the runs that it has locked, and those that another transaction has locked."""
         lock, read = (_LOCK_FREE_KEYS, _READ_KEYS) if whole else (_LOCK_FREE_BRIEF_KEYS, _BRIEF_KEYS)
         free = {run.key: run for row in (yield from _by_keys(lock, keys)) if (run := Run(*row))}
@@ -169,12 +169,12 @@ class Base(BaseStore):
         return free, {run.key: run for row in others if (run := Run(*row))}
 
     @staticmethod
-    def runs_of(keys: Collection[RunKey], *, whole: bool = True) -> Steps[dict[RunKey, Run]]:
+    def runs_of(keys: Collection[RunKey], *, whole: bool = True) -> Queries[dict[RunKey, Run]]:
         """Locks the runs with these keys. Unless `whole`, it leaves out large arguments."""
         rows = yield from _by_keys(_LOCK_KEYS if whole else _LOCK_BRIEF_KEYS, keys)
         return {run.key: run for row in rows if (run := Run(*row))}
 
-    def write(self, runs: Iterable[Run]) -> Steps[None]:
+    def write(self, runs: Iterable[Run]) -> Queries[None]:
         """Replaces the rows of changed runs. Adds an event for each that has died, and the jobs for `on_dead` and `on_cancel`."""
         runs = list(runs)
         yield from self.replace_rows(runs)
@@ -189,51 +189,51 @@ class Base(BaseStore):
             yield from self.add_clean_ups(cancelled)
 
     @abstractmethod
-    def async_link(self, purpose: str, seconds: float = ...) -> AsyncLink: ...
+    def async_connection(self, purpose: str, seconds: float = ...) -> AsyncStoreConnection: ...
 
     @abstractmethod
     def next_due(self) -> Transaction[str | None]:
         """The earliest time at which a job or a run is due."""
 
     @abstractmethod
-    def next_starts(self, now: datetime, most: int) -> Steps[Turns]:
+    def next_starts(self, now: datetime, most: int) -> Queries[Turns]:
         """The held runs that could start now."""
 
     @abstractmethod
-    def react(self, dead: Sequence[Run]) -> Steps[None]:
+    def react(self, dead: Sequence[Run]) -> Queries[None]:
         """Stores the jobs for the `on_dead` of runs that have just died."""
 
     @abstractmethod
-    def add_clean_ups(self, ended: Sequence[Run]) -> Steps[None]:
+    def add_clean_ups(self, ended: Sequence[Run]) -> Queries[None]:
         """Stores the jobs for the `on_cancel` of runs that have just been cancelled, or have expired."""
 
     @abstractmethod
-    def after_ends(self, runs: Sequence[Run]) -> Steps[None]:
+    def after_ends(self, runs: Sequence[Run]) -> Queries[None]:
         """Lets the next job of each order key start, for those of these runs that have ended (`order.py`)."""
 
-    def dispatch(self, runs: Sequence[Run], member: int, now: str) -> Steps[list[Run]]:
-        """Assigns runs to the scheduler `member` for publishing. A new dispatch number outdates earlier messages."""
+    def dispatch(self, runs: Sequence[Run], node: int, now: str) -> Queries[list[Run]]:
+        """Assigns runs to the scheduler `node` for publishing. A new dispatch number outdates earlier messages."""
         if not runs:
             return []
         numbers = yield from self.numbers(len(runs))
-        given = [run.dispatched(number, member, now) for run, number in zip(runs, numbers, strict=True)]
+        given = [run.dispatched(number, node, now) for run, number in zip(runs, numbers, strict=True)]
         yield from self.write(given)
         return given
 
     @staticmethod
-    def replace_rows(runs: Sequence[Run]) -> Steps[None]:
+    def replace_rows(runs: Sequence[Run]) -> Queries[None]:
         """Deletes and inserts rows, because drivers insert many rows at once, but update them one by one."""
         if runs:
             yield from Base.forget([run.key for run in runs])
             yield Query(_INSERT, [run._asdict() for run in runs])
 
     @staticmethod
-    def forget(keys: Sequence[tuple[str, str]]) -> Steps[None]:
+    def forget(keys: Sequence[tuple[str, str]]) -> Queries[None]:
         """Deletes runs."""
         yield from _by_keys(_FORGET, keys)
 
     @staticmethod
-    def add(runs: Sequence[Run]) -> Steps[list[Run]]:
+    def add(runs: Sequence[Run]) -> Queries[list[Run]]:
         """Stores new runs. Skips each whose job already has a run for the same scheduled time."""
         known = {tuple(row) for row in (yield from _by_keys(_KNOWN_KEYS, [run.key for run in runs]))}
         new = [run for run in runs if run.key not in known]
@@ -243,7 +243,7 @@ class Base(BaseStore):
         return new
 
 
-def _note_ends(runs: Sequence[Run]) -> Steps[None]:
+def _note_ends(runs: Sequence[Run]) -> Queries[None]:
     """Stores the ends of those runs whose AMQP senders wait for a notice."""
     if jobs := (
         yield from in_portions(_WITH_RECIPIENTS, {run.job_id for run in runs if run.submitter and run.ended_at})
@@ -251,7 +251,7 @@ def _note_ends(runs: Sequence[Run]) -> Steps[None]:
         yield Query(sa.insert(t.job_end), [{"job_id": job_id} for (job_id,) in jobs])
 
 
-def _by_keys(statement: sa.Executable, keys: Iterable[tuple[str, str]]) -> Steps[list[Any]]:
+def _by_keys(statement: sa.Executable, keys: Iterable[tuple[str, str]]) -> Queries[list[Any]]:
     """Runs a statement for the runs with these keys, in the order of the keys."""
     rows = []
     for some in portions(keys):

@@ -23,14 +23,14 @@ from rota.sched.store.sql.held import hold_paused
 from rota.sched.store.sql.limits import limits_of
 from rota.sched.store.sql.on_conflict import without_stopped
 from rota.sched.store.sql.steps import fallen_asleep, keep_step
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 lazy from rota.sched.store.sql.base import Base
 
 
 @transaction(reads=True)
 def earlier_runs(  # noqa: PLR0913 - as the protocol says
     store: Base, queue: str, until: str | None, handlers: Collection[str], most: int, *, above: int = 0
-) -> Steps[list[Dispatch]]:
+) -> Queries[list[Dispatch]]:
     r, now = t.run.c, (yield from store.now())
     published = (r.state.in_(states_that(is_idle)), t.PUBLISHED, sa.func.coalesce(r.retry_at, now) <= now)
     wanted = (r.queue == queue, r.handler.in_(list(handlers)), r.losses < SUSPECT_LOSSES)
@@ -46,14 +46,14 @@ def earlier_runs(  # noqa: PLR0913 - as the protocol says
 @transaction()
 def begin(  # noqa: PLR0913 - as the protocol says
     store: Base,
-    member: int,
+    node: int,
     refs: Sequence[tuple[RunKey, int]],
     handlers: Collection[str] | None = None,
     unknown_after: float = 3600.0,
     *,
     suspects: bool = True,
-) -> Steps[Begins]:
-    yield from store.check_live(member)
+) -> Queries[Begins]:
+    yield from store.check_live(node)
     few = len(refs) <= FEW
     runs, locked = yield from store.free_runs_of([key for key, _ in refs], whole=few)
     large = {} if few else {key: runs.pop(key) for key, run in list(runs.items()) if run.args == LEFT_OUT_JSON}
@@ -79,7 +79,7 @@ def begin(  # noqa: PLR0913 - as the protocol says
     ready = [run for run in ready if run.key not in paused and run.key not in early]
     back = [runs[key].withdrawn(now) for key, wait in early.items() if wait > MOMENT]
     fences = (yield from store.numbers(len(ready))) if ready else []
-    begun = [run.begun(member, fence, now) for run, fence in zip(ready, fences, strict=True)]
+    begun = [run.begun(node, fence, now) for run, fence in zip(ready, fences, strict=True)]
     missing = yield from _lack([run for run, dispatch in unknown if run.dispatch == dispatch], now, unknown_after)
     yield from store.write([*begun, *late, *missing, *back, *replaced.values()])
     runs |= {run.key: run for run in (*begun, *late, *missing, *back)}
@@ -103,13 +103,13 @@ def begin(  # noqa: PLR0913 - as the protocol says
     return Begins(attempts, refused, len(late), deaths)
 
 
-def _with_rows(table: sa.Table, ids: Sequence[str]) -> Steps[set[RunKey]]:
+def _with_rows(table: sa.Table, ids: Sequence[str]) -> Queries[set[RunKey]]:
     """The runs of these jobs that have rows in a table."""
     keys = sa.select(table.c.job_id, table.c.scheduled_for).where(table.c.job_id.in_(ids)).distinct()
     return set(map(RunKey._make, (yield Query(keys)))) if ids else set()
 
 
-def _count_starts(store: Base, runs: Sequence[Run]) -> Steps[tuple[Collection[RunKey], dict[RunKey, float]]]:
+def _count_starts(store: Base, runs: Sequence[Run]) -> Queries[tuple[Collection[RunKey], dict[RunKey, float]]]:
     """Records starts against rate limits, and checks the hours of limits.
 
     Returns the runs that have a rate or hours, and the seconds to wait for each run that is too early.
@@ -130,28 +130,28 @@ def _count_starts(store: Base, runs: Sequence[Run]) -> Steps[tuple[Collection[Ru
     return ({*timed, *paced}, early | closed) if store.paces else (timed, closed)
 
 
-def lock_starts(store: Base, scopes: Sequence[str]) -> Steps[None]:  # noqa: ARG001 - one lock serves all
+def lock_starts(store: Base, scopes: Sequence[str]) -> Queries[None]:  # noqa: ARG001 - one lock serves all
     yield from store.numbers(0)
 
 
-def write_starts(starts: Sequence[LatestStart]) -> Steps[None]:
+def write_starts(starts: Sequence[LatestStart]) -> Queries[None]:
     old = Delete(t.latest_start).where(t.latest_start.c.scope.in_(KEYS))
     yield from in_portions(old, [each.scope for each in starts])
     yield Query(sa.insert(t.latest_start), [each._asdict() for each in starts])
 
 
-def keep_starts(seconds: float) -> Steps[None]:
+def keep_starts(seconds: float) -> Queries[None]:
     s = t.latest_start.c
     yield Query(sa.update(t.latest_start).where(s.matters < s.began + seconds).values(matters=s.began + seconds))
 
 
-def latest_starts(store: Base, scopes: Collection[str]) -> Steps[dict[str, tuple[float, float]]]:
+def latest_starts(store: Base, scopes: Collection[str]) -> Queries[dict[str, tuple[float, float]]]:
     s, now = t.latest_start.c, (yield from store.clock()).timestamp()
     starts = sa.select(s.scope, s.began, sa.func.coalesce(s.cost, 1.0)).where(s.scope.in_(KEYS), s.began < now + 1)
     return {scope: (began, cost) for scope, began, cost in (yield from in_portions(starts, scopes))}
 
 
-def _lack(runs: Iterable[Run], now: str, after: float) -> Steps[list[Run]]:
+def _lack(runs: Iterable[Run], now: str, after: float) -> Queries[list[Run]]:
     """Records on these runs that a worker has received them, but does not have their handlers. Returns the new runs.
 
     A run dies once its handler has been missing for `after` seconds.
@@ -165,7 +165,7 @@ def _lack(runs: Iterable[Run], now: str, after: float) -> Steps[list[Run]]:
 
 
 @transaction()
-def settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
+def settle(store: Base, ends: Sequence[End]) -> Queries[dict[RunKey, Standing]]:
     keys, refused = {end.key for end in ends}, []
     if any(end.waits for end in ends):
         runs, locked = (yield from store.runs_of(keys)), dict[RunKey, Run]()
@@ -185,7 +185,7 @@ def settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
             runs[end.key] = (yield from fallen_asleep(after, end, now)) if end.sleeps else after
             if end.kind == "checkpoint":
                 yield from _keep_checkpoint(end.key, str(end.result))
-        elif end.kind != "pardon":
+        elif end.kind != "undo_loss":
             refused.append(end.key)
     runs |= yield from without_stopped(runs.values(), now)
     yield from store.write(run for key, run in runs.items() if run != before[key])
@@ -197,32 +197,32 @@ def settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
 @transaction()
 def compare(
     store: Base,
-    member: int,
+    node: int,
     executing: Collection[tuple[RunKey, int]],
     doubtful: Collection[RunKey] = (),
     progress: Sequence[End] = (),
-) -> Steps[set[tuple[RunKey, int]]]:
+) -> Queries[set[tuple[RunKey, int]]]:
     free, locked = yield from store.free_runs_of({*doubtful, *(key for key, _ in executing)})
     runs = free | locked
-    owned = {(key, run.fence or 0): run for key, run in runs.items() if run.state == "running" and run.owner == member}
+    owned = {(key, run.fence or 0): run for key, run in runs.items() if run.state == "running" and run.owner == node}
     lost = {ref: run for ref, run in owned.items() if ref not in executing}
     back = [unknown_to_worker(*ref, run.attempt, run.cancel_requested) for ref, run in lost.items()]
-    yield from settle(store, [*back, *progress]).steps()
+    yield from settle(store, [*back, *progress]).queries()
     return {ref for ref, run in owned.items() if run.cancel_requested and ref in executing}
 
 
-def _standings(keys: Collection[RunKey], runs: dict[RunKey, Run], now: str) -> Steps[dict[RunKey, Standing]]:
+def _standings(keys: Collection[RunKey], runs: dict[RunKey, Run], now: str) -> Queries[dict[RunKey, Standing]]:
     """The current state of runs that the store has refused to begin, or whose outcome it has refused to store."""
     owners = {runs[key].owner for key in keys if key in runs and runs[key].state == "running"}
     m = t.member.c
     rows = (yield Query(sa.select(m.id, m.beat_at, m.lease_s).where(m.id.in_(owners)))) if owners else []
-    leases = {member: shifted(beat_at, lease) for member, beat_at, lease in rows}
+    leases = {node: shifted(beat_at, lease) for node, beat_at, lease in rows}
     return {
         key: runs[key].standing(now, leases.get(runs[key].owner)) if key in runs else Standing(None) for key in keys
     }
 
 
-def _keep_checkpoint(key: RunKey, text: str) -> Steps[None]:
+def _keep_checkpoint(key: RunKey, text: str) -> Queries[None]:
     """Stores a copy of a locked run's checkpoint, for a redrive or a backfill."""
     if (yield Query(sa.select(t.run_checkpoint.c.job_id).where(t.of_run(t.run_checkpoint, key)))):
         yield Query(sa.update(t.run_checkpoint).where(t.of_run(t.run_checkpoint, key)).values(value=text))
@@ -230,7 +230,7 @@ def _keep_checkpoint(key: RunKey, text: str) -> Steps[None]:
         yield Query(sa.insert(t.run_checkpoint), [{**key._asdict(), "value": text}])
 
 
-def _with_checkpoint(run: Run) -> Steps[Run]:
+def _with_checkpoint(run: Run) -> Queries[Run]:
     """Gives a redriven or backfilled run the checkpoint that was last stored for its job and scheduled time.
 
     A run that has a checkpoint of its own keeps it.

@@ -14,8 +14,8 @@ from rota.sched.store.common.wrong_connection import (
     without_tables,
     wrong_connection,
 )
+from rota.sched.store.sql.connection import drive
 from rota.sched.store.sql.errors import code_of, is_contention, translate
-from rota.sched.store.sql.link import drive
 from sqlalchemy import exc
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
 from sqlalchemy.orm import Session, scoped_session
@@ -68,7 +68,7 @@ def _step[T](connection: sa.Connection, txn: Transaction[T], url: str) -> T:
     try:
         if connection.dialect.name == "sqlite":
             _lock_file(connection)
-        value = drive(connection, txn.steps())
+        value = drive(connection, txn.queries())
     except BaseException as error:
         with suppress(exc.SQLAlchemyError):  # after a deadlock, the server has rolled back the whole transaction
             connection.exec_driver_sql(_UNDO)

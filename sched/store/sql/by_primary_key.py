@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 import sqlalchemy as sa
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 from sqlalchemy.dialects import mysql
 from sqlalchemy.ext.compiler import compiles
 lazy from sqlalchemy.sql.compiler import SQLCompiler
@@ -52,7 +52,7 @@ def _delete(element: Delete, compiler: SQLCompiler, **options: Any) -> str:
     return f"DELETE /*+ INDEX({compiler.preparer.format_table(element.table)} PRIMARY) */{text.removeprefix('DELETE')}"
 
 
-def insert_missing(table: sa.Table, rows: Sequence[dict[str, Any]]) -> Steps[None]:
+def insert_missing(table: sa.Table, rows: Sequence[dict[str, Any]]) -> Queries[None]:
     """Inserts the rows that do not exist, with empty values in the other columns. Only for MariaDB and MySQL.
 
     It locks both the new and the existing rows. Unlike a locking read, it locks no gap in the index (`gap_locks.py`).
@@ -62,7 +62,7 @@ def insert_missing(table: sa.Table, rows: Sequence[dict[str, Any]]) -> Steps[Non
     yield Query(mysql.insert(table).on_duplicate_key_update({key.name: key}), [empty | row for row in rows])
 
 
-def in_portions(statement: sa.Executable, keys: Iterable[Any]) -> Steps[list[Any]]:
+def in_portions(statement: sa.Executable, keys: Iterable[Any]) -> Queries[list[Any]]:
     """The rows of a statement that has the parameter KEYS."""
     rows = []
     for some in portions(keys):
@@ -70,14 +70,14 @@ def in_portions(statement: sa.Executable, keys: Iterable[Any]) -> Steps[list[Any
     return rows
 
 
-def delete_some(table: sa.Table, over: sa.ColumnElement[bool]) -> Steps[int]:
+def delete_some(table: sa.Table, over: sa.ColumnElement[bool]) -> Queries[int]:
     """Deletes up to MOST_KEYS rows that match the condition `over`, and skips locked ones. Returns their number."""
     rows = yield Query(sa.select(*table.primary_key).where(over).limit(MOST_KEYS).with_for_update(skip_locked=True))
     yield from delete_keys(table, map(tuple, rows))
     return len(rows)
 
 
-def delete_keys(table: sa.Table, keys: Iterable[tuple[Any, ...]]) -> Steps[None]:
+def delete_keys(table: sa.Table, keys: Iterable[tuple[Any, ...]]) -> Queries[None]:
     """Deletes rows by primary key.
 
     Without the extra condition on the first column, SQLite and MariaDB read the whole table.

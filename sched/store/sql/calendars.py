@@ -11,7 +11,7 @@ from rota.sched.store.common.sweep_calendars import Cursor
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, in_portions, insert_missing, locking
 from rota.sched.store.sql.drivers import MYSQL
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 lazy from rota.sched.store.sql.base import Base
 
 _j, _c = t.job.c, t.calendar.c
@@ -21,19 +21,19 @@ _LOCK_FREE = locking(_CURSORS.where(_j.id.in_(KEYS)), t.job, skip_locked=True)
 _MOVED = ("scheduled_for", "next_run_at", "zone_data")
 
 
-def hold_calendars(names: Sequence[str]) -> Steps[list[Any]]:
+def hold_calendars(names: Sequence[str]) -> Queries[list[Any]]:
     """In MariaDB and MySQL, this lock makes a change of the calendar wait, too. Schedulers read it without a lock."""
     return in_portions(_HOLD, names)
 
 
-def write_calendar(store: Base, name: str, definition: str) -> Steps[None]:
+def write_calendar(store: Base, name: str, definition: str) -> Queries[None]:
     if store.dialect in MYSQL:
         yield from insert_missing(t.calendar, [{"name": name}])
     if not (yield Query(sa.update(t.calendar).where(_c.name == name).values(definition=definition))):
         yield Query(sa.insert(t.calendar).values(name=name, definition=definition))
 
 
-def used_calendars() -> Steps[list[str]]:
+def used_calendars() -> Queries[list[str]]:
     return [name for (name,) in (yield Query(sa.select(_j.calendar).where(_j.calendar.is_not(None)).distinct()))]
 
 
@@ -42,7 +42,7 @@ def _cursor(row: Any) -> Cursor:
     return Cursor(row.id, row.name, row.version, row.schedule, tick, due, row.zone_data)
 
 
-def cursors_of(calendar: str, without: str | None, after: str | None, most: int) -> Steps[list[Cursor]]:
+def cursors_of(calendar: str, without: str | None, after: str | None, most: int) -> Queries[list[Cursor]]:
     where = [_j.calendar == calendar, _j.id > (after or "")]
     where += [] if without is None else [~sa.func.coalesce(_j.zone_data, "").contains(without, autoescape=True)]
     return [_cursor(row) for row in (yield Query(_CURSORS.where(*where).order_by(_j.id).limit(most)))]
@@ -58,7 +58,7 @@ def _move(count: int) -> sa.TextClause:
     return sa.text(f"update rota_job set {', '.join(cases)} where id in ({ids})")  # noqa: S608 - only names
 
 
-def move_cursors(store: Base, moves: Sequence[tuple[Cursor, Cursor]]) -> Steps[set[str]]:
+def move_cursors(store: Base, moves: Sequence[tuple[Cursor, Cursor]]) -> Queries[set[str]]:
     free = {*map(_cursor, (yield from in_portions(_LOCK_FREE, [old.id for old, _ in moves])))}
     now, params = (yield from store.now()), dict[str, Any]()
     moves = [(old, new) for old, new in moves if old in free]

@@ -21,7 +21,7 @@ from rota.sched.store.sql.access import allowed
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, locking, portions
 from rota.sched.store.sql.handlers import add_queues
 from rota.sched.store.sql.large_args import check_packet
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 lazy from rota.sched.model.access import Sender
 lazy from rota.sched.store.common.changes.statements import Target
 lazy from rota.sched.store.sql.base import Base
@@ -32,21 +32,21 @@ _LOCK_IDLE = locking(sa.select(_j.id).where(_j.id.in_(KEYS)), t.job, skip_locked
 _WITH_RUNS = sa.select(_r.job_id).where(_r.job_id.in_(KEYS), _r.ended_at.is_(None))
 
 
-def cancel(store: Base, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
+def cancel(store: Base, job_id: str, tick: str | None, change: Cancel) -> Queries[Cancelled]:
     now = yield from store.now()
     job = tick is None and (yield from cancel_job(store, job_id, change.why, now))
     runs, asked, running = yield from cancel_runs(store, job_id, change.why, now, tick, running=change.running)
     return Cancelled(job, runs, asked, running)
 
 
-def cancel_job(store: Base, job_id: str, why: str, now: str) -> Steps[bool]:
+def cancel_job(store: Base, job_id: str, why: str, now: str) -> Queries[bool]:
     """Deletes a job's row, so that it gets no further runs. Returns whether the row existed."""
     rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
     yield from _cancel_locked(store, rows, why, now)
     return bool(rows)
 
 
-def _cancel_locked(store: Base, jobs: Sequence[Any], why: str, now: str) -> Steps[None]:
+def _cancel_locked(store: Base, jobs: Sequence[Any], why: str, now: str) -> Queries[None]:
     if jobs:
         yield from end_jobs([job.id for job in jobs], now)
         runs = [never_ran(job, "cancelled", why, now) for job in jobs]
@@ -54,7 +54,7 @@ def _cancel_locked(store: Base, jobs: Sequence[Any], why: str, now: str) -> Step
         yield from store.add_clean_ups([run for run, job in zip(runs, jobs, strict=True) if not job.is_schedule])
 
 
-def lock_idle(store: Base, targets: Sequence[Target]) -> Steps[set[Target]]:
+def lock_idle(store: Base, targets: Sequence[Target]) -> Queries[set[Target]]:
     ids = [job for job, tick in targets if tick is None]
     jobs = {*(yield from in_portions(_LOCK_IDLE, ids))} - {*(yield from in_portions(_WITH_RUNS, ids))}
     runs, _ = yield from store.free_runs_of([RunKey(job, tick) for job, tick in targets if tick], whole=False)
@@ -62,7 +62,7 @@ def lock_idle(store: Base, targets: Sequence[Target]) -> Steps[set[Target]]:
     return {*((job, None) for (job,) in jobs), *idle}
 
 
-def end_idle(store: Base, targets: Sequence[Target], why: str) -> Steps[None]:
+def end_idle(store: Base, targets: Sequence[Target], why: str) -> Queries[None]:
     now = yield from store.now()
     for ids in portions(job for job, tick in targets if tick is None):
         yield from _cancel_locked(store, (yield Query(_LOCK_JOBS, {"keys": ids})), why, now)
@@ -70,7 +70,7 @@ def end_idle(store: Base, targets: Sequence[Target], why: str) -> Steps[None]:
     yield from store.write(run.cancelled(why, now, running=False) for run in runs.values())
 
 
-def _keep_ended(ids: Sequence[str], now: str) -> Steps[None]:
+def _keep_ended(ids: Sequence[str], now: str) -> Queries[None]:
     """Stores the schedules among these jobs, so that lists can still show them."""
     j, names = t.job.c, ("job_id", "name", "tenant", "queue", "handler", "schedule")
     known = sa.exists().where(t.ended_schedule.c.job_id == j.id)
@@ -79,7 +79,7 @@ def _keep_ended(ids: Sequence[str], now: str) -> Steps[None]:
         yield Query(sa.insert(t.ended_schedule), rows)
 
 
-def end_jobs(ids: Sequence[str], now: str) -> Steps[None]:
+def end_jobs(ids: Sequence[str], now: str) -> Queries[None]:
     """Deletes jobs. Keeps their names, so that people can still find them."""
     yield from _keep_ended(ids, now)
     j, until = t.job.c, shifted(now, FORMER_SECONDS)
@@ -93,7 +93,7 @@ def end_jobs(ids: Sequence[str], now: str) -> Steps[None]:
 
 def cancel_runs(  # noqa: PLR0913 - a cancel, and its time
     store: Base, job_id: str, why: str, now: str, tick: str | None = None, *, running: bool
-) -> Steps[tuple[int, int, int]]:
+) -> Queries[tuple[int, int, int]]:
     """Cancels live runs of a job. Returns the numbers of ended runs, of stop requests, and of runs that are still running."""
     which = [] if tick is None else [t.run.c.scheduled_for == tick]
     runs = yield from store.lock_runs(t.run.c.ended_at.is_(None), *which, job=job_id)
@@ -103,7 +103,7 @@ def cancel_runs(  # noqa: PLR0913 - a cancel, and its time
     return len(runs) - busy, busy if running else 0, busy
 
 
-def hasten(store: Base, job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
+def hasten(store: Base, job_id: str, begun: Mapping[str, str | None]) -> Queries[list[str]]:
     runs = yield from store.lock_runs(t.run.c.scheduled_for.in_(list(begun)), job=job_id)
     runs = [run for run in runs if run.state == "retrying" and run.begun_at == begun[run.scheduled_for]]
     now = yield from store.now()
@@ -111,7 +111,7 @@ def hasten(store: Base, job_id: str, begun: Mapping[str, str | None]) -> Steps[l
     return [run.scheduled_for for run in runs]
 
 
-def lock_job(store: Base, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
+def lock_job(store: Base, job_id: str, sender: Sender | None) -> Queries[StoredJob | None]:
     rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
     if not rows or not (yield from allowed(sender, rows[0])):
         return None
@@ -132,7 +132,7 @@ def lock_job(store: Base, job_id: str, sender: Sender | None) -> Steps[StoredJob
     return StoredJob(datetime.fromisoformat(now), live=len(states), **values)
 
 
-def redefine(store: Base, job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
+def redefine(store: Base, job_id: str, columns: Mapping[str, Any]) -> Queries[None]:
     yield from check_packet(store.dialect, [columns["args"]])
     yield from add_queues(store, {columns["queue"]})
     now = yield from store.now()
@@ -159,23 +159,23 @@ def redefine(store: Base, job_id: str, columns: Mapping[str, Any]) -> Steps[None
         yield Query(Delete(t.run).where(_r.job_id == job_id, _r.scheduled_for == tick))
 
 
-def add_run(store: Base, job_id: str, at: datetime) -> Steps[None]:
+def add_run(store: Base, job_id: str, at: datetime) -> Queries[None]:
     ((row,), tick) = (yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())), rfc3339(at)
     yield from store.add([claimed(row, tick, tick, tick)._replace(ready_at=tick)])
 
 
-def note(job_id: str, entry: Mapping[str, Any], kept: int) -> Steps[None]:
+def note(job_id: str, entry: Mapping[str, Any], kept: int) -> Queries[None]:
     ((known,),) = yield Query(sa.select(t.job.c.changes).where(t.job.c.id == job_id).with_for_update())
     changes = json.dumps([*json.loads(known or "[]"), entry][-kept:], ensure_ascii=False)
     yield Query(sa.update(t.job).where(t.job.c.id == job_id).values(changes=changes))
 
 
-def wake(job_id: str, *, at_once: bool) -> Steps[None]:  # noqa: ARG001 - other stores need them
+def wake(job_id: str, *, at_once: bool) -> Queries[None]:  # noqa: ARG001 - other stores need them
     """Does nothing: schedulers look for due jobs at least once a second."""
     yield from ()
 
 
-def lock_pause(store: Base, name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
+def lock_pause(store: Base, name: str, *, queue: bool) -> Queries[tuple[datetime, Paused] | None]:
     table, key = (t.queue, t.queue.c.queue) if queue else (t.job, t.job.c.id)
     rows = yield Query(sa.select(table.c.paused).where(key == name).with_for_update())
     if not rows:
@@ -185,7 +185,7 @@ def lock_pause(store: Base, name: str, *, queue: bool) -> Steps[tuple[datetime, 
     return (yield from store.clock()), Paused(paused, pause.by, pause.at, pause.reason)
 
 
-def write_pause(store: Base, name: str, state: Paused, *, queue: bool) -> Steps[None]:
+def write_pause(store: Base, name: str, state: Paused, *, queue: bool) -> Queries[None]:
     if queue:
         yield Query(sa.update(t.queue).where(t.queue.c.queue == name).values(paused=state.paused))
         return

@@ -26,7 +26,7 @@ from rota.sched.store.sql.large_args import args_of, brief
 from rota.sched.store.sql.limits import hold
 from rota.sched.store.sql.order import give_turns
 from rota.sched.store.sql.urgent import ANY_URGENT
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 from rota.sched.store.values import Claimed
 lazy from rota.sched.store.sql.base import Base
 
@@ -72,9 +72,9 @@ def _next_due(queues: tuple[str, ...]) -> sa.CompoundSelect[Any]:
 
 
 @transaction()
-def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Steps[Claimed]:
+def claim(store: Base, node: int, closed: Collection[str], limit: int) -> Queries[Claimed]:
     renewing = yield from catch_up(store)
-    yield from store.check_live(member)
+    yield from store.check_live(node)
     store.closed = closed
     now = yield from store.now()
     notes_s = yield from give_turns(store, now)
@@ -95,7 +95,7 @@ def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Step
         if any(len(run.args) > LARGE for run in (*jobs, *ready)):
             break
     claims = len(runs)
-    runs = yield from store.dispatch((yield from hold(store, runs, new)), member, now)
+    runs = yield from store.dispatch((yield from hold(store, runs, new)), node, now)
     turns = yield from next_starts(store, datetime.fromisoformat(now), limit)
     firing = any(kind == "schedule" and at <= now for (kind, _), at in next_due.items())
     firing = firing or bool(turns.take) or bool((yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)))))
@@ -107,20 +107,22 @@ def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Step
 
 
 @transaction()
-def next_due() -> Steps[str | None]:
+def next_due() -> Queries[str | None]:
     """The time when something is due next. Only for tests that move the store's clock."""
     found = yield from _due_times([name for name, _ in (yield Query(GOING))])
     return min(filter(None, found.values()), default=None)
 
 
-def _due_times(queues: Sequence[str]) -> Steps[dict[tuple[str, str], str]]:
+def _due_times(queues: Sequence[str]) -> Queries[dict[tuple[str, str], str]]:
     found: dict[tuple[str, str], str] = {}
     for some in (tuple(queues[n : n + 100]) for n in range(0, len(queues) or 1, 100)):
         found |= {(kind, queue): at for kind, queue, at in (yield Query(_next_due(some))) if at is not None}
     return found
 
 
-def _claim_urgent(store: Base, jobs: Rooms, ready: Rooms, now: str, most: int) -> Steps[tuple[list[Run], set[RunKey]]]:
+def _claim_urgent(
+    store: Base, jobs: Rooms, ready: Rooms, now: str, most: int
+) -> Queries[tuple[list[Run], set[RunKey]]]:
     """Returns the runs that it has taken from these urgent lanes, and the keys of the new ones."""
     runs: list[Run] = []
     for lane, room in shares(jobs, most).items():
@@ -132,7 +134,7 @@ def _claim_urgent(store: Base, jobs: Rooms, ready: Rooms, now: str, most: int) -
     return runs, new
 
 
-def _claim_jobs(store: Base, jobs: sa.Select[Any], now: str, limit: int, **lane: object) -> Steps[list[Run]]:
+def _claim_jobs(store: Base, jobs: sa.Select[Any], now: str, limit: int, **lane: object) -> Queries[list[Run]]:
     rows = yield Query(jobs, {**lane, "now": now, "limit": max(0, limit)})
     if not rows:
         return []
@@ -141,12 +143,12 @@ def _claim_jobs(store: Base, jobs: sa.Select[Any], now: str, limit: int, **lane:
     return (yield from store.add(runs))
 
 
-def _claim_runs(runs: sa.Select[Any], now: str, limit: int, **lane: object) -> Steps[list[Run]]:
+def _claim_runs(runs: sa.Select[Any], now: str, limit: int, **lane: object) -> Queries[list[Run]]:
     rows = yield Query(runs, {**lane, "now": now, "limit": max(0, limit)})
     return (yield from _few_whole(rows, Run._make))
 
 
-def _few_whole(rows: Sequence[Any], make: Callable[[Any], Run], *, job: bool = False) -> Steps[list[Run]]:
+def _few_whole(rows: Sequence[Any], make: Callable[[Any], Run], *, job: bool = False) -> Queries[list[Run]]:
     """Makes runs from the first rows, and reads the large arguments that the rows have left out.
 
     To bound the size of a claim, it stops after a few rows with large arguments.

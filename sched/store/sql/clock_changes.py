@@ -8,14 +8,14 @@ from rota.sched.model.planning import own_calendar, retimed
 from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.common.calendars import read_calendars
 from rota.sched.store.sql import tables as t
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 from rota.sched.timing.recompute import MOST_RAN
 from rota.sched.timing.zones import zone_source
 lazy from rota.sched.store.sql.base import Base
 
 
 @transaction()
-def follow_clock(store: Base) -> Steps[list[str]]:
+def follow_clock(store: Base) -> Queries[list[str]]:
     """Corrects times that older zone rules have computed, or that lie ahead because the clock was set back."""
     now, r = (yield from store.now()), t.run.c
     (seen,) = yield Query(sa.select(t.store.c.kept_at, t.store.c.swept_at))

@@ -6,10 +6,10 @@ from typing import Any
 import sqlalchemy as sa
 from rota.sched.store.sql.tables import metadata
 from rota.sched.store.table_names import Table
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 
 
-def tables() -> Steps[dict[str, Table]]:
+def tables() -> Queries[dict[str, Table]]:
     yield from ()
     return {
         name.removeprefix("rota_"): Table(name, table.c.keys(), table.primary_key.columns.keys())
@@ -24,10 +24,10 @@ def query(sql: str, **params: Any) -> Query:
     return Query(sa.text(sql).bindparams(*bound))
 
 
-def drop_guards(keys: Sequence[Sequence[Any]]) -> Steps[None]:  # noqa: ARG001 - a guard is only a hash, and expires
+def drop_guards(keys: Sequence[Sequence[Any]]) -> Queries[None]:  # noqa: ARG001 - a guard is only a hash, and expires
     yield from ()
 
 
-def unname_messages(tenant: str, most: int) -> Steps[bool]:  # noqa: ARG001 - this store is never the broker
+def unname_messages(tenant: str, most: int) -> Queries[bool]:  # noqa: ARG001 - this store is never the broker
     yield from ()
     return False

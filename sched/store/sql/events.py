@@ -7,7 +7,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import seconds_between
 from rota.sched.store import values
 from rota.sched.store.sql import tables as t
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 from rota.sched.store.values import ALWAYS_ON, Event, EventView
 lazy from rota.sched.store.sql.base import Base
 
@@ -16,7 +16,7 @@ PORTION = 1000
 
 
 @transaction()
-def events(store: Base, switch: Mapping[str, bool] | None = None) -> Steps[EventView]:
+def events(store: Base, switch: Mapping[str, bool] | None = None) -> Queries[EventView]:
     """Returns how many events wait. This store has no events that could be switched on."""
     assert not switch
     ((waiting, first),) = yield Query(sa.select(sa.func.count(), sa.func.min(t.event.c.at)))
@@ -25,27 +25,27 @@ def events(store: Base, switch: Mapping[str, bool] | None = None) -> Steps[Event
 
 
 @transaction()
-def next_events(member: int, published: Sequence[int] = ()) -> Steps[list[Event]]:
+def next_events(node: int, published: Sequence[int] = ()) -> Queries[list[Event]]:
     """Deletes published events, and returns the next ones."""
     if published:
         yield Query(sa.delete(t.event).where(t.event.c.number.in_(published)))
-    if not (yield from publishes(member)):
+    if not (yield from publishes(node)):
         return []
     columns = [t.event.c[name] for name in Event._fields]
     rows = yield Query(sa.select(*columns).order_by(t.event.c.number).limit(PORTION))
     return [Event(*row) for row in rows]
 
 
-def publishes(member: int) -> Steps[bool]:
-    """Whether a member publishes events and notices, because it is the oldest scheduler that can use the broker."""
+def publishes(node: int) -> Queries[bool]:
+    """Whether a node publishes events and notices, because it is the oldest scheduler that can use the broker."""
     m = t.member.c
     live = yield Query(sa.select(m.id, m.stats).where(m.kind == "scheduler", m.state == "live"))
     able = [each for each, stats in live if not {"broker", "broker_blocked"} & {*json.loads(stats).get("degraded", ())}]
-    return member == min(able, default=None)
+    return node == min(able, default=None)
 
 
 @transaction()
-def drop_excess() -> Steps[list[str]]:
+def drop_excess() -> Queries[list[str]]:
     """Deletes the oldest events if too many wait. Returns lines for the log."""
     number = t.event.c.number
     last = yield Query(sa.select(number).order_by(number.desc()).offset(values.MOST_EVENTS).limit(1))

@@ -7,23 +7,23 @@ import sqlalchemy as sa
 from rota.sched.base.durations import shifted
 from rota.sched.model.job import KEY_SECONDS
 from rota.sched.store.sql import tables as t
-from rota.sched.store.transaction import Query, Steps, first_value
+from rota.sched.store.transaction import Queries, Query, first_value
 lazy from rota.sched.base.ids import IdRange
 lazy from rota.sched.store.sql.base import Base
 
 
-def tenant_of(job_id: str) -> Steps[str | None]:
+def tenant_of(job_id: str) -> Queries[str | None]:
     stored = sa.select(t.job.c.tenant).where(t.job.c.id == job_id)
     return first_value(sa.union_all(stored, sa.select(t.run.c.tenant).where(t.run.c.job_id == job_id)).limit(1))
 
 
-def jobs_named(name: str, tenant: str | None = None) -> Steps[dict[str, str]]:
+def jobs_named(name: str, tenant: str | None = None) -> Queries[dict[str, str]]:
     j = t.job.c
     named = sa.select(j.id, j.name_scope).where(j.name == name)
     return dict((yield Query(named if tenant is None else named.where(j.name_scope == tenant))))
 
 
-def jobs_with_key(store: Base, key: str, scope: str = "", tenant: str | None = None) -> Steps[dict[str, str]]:
+def jobs_with_key(store: Base, key: str, scope: str = "", tenant: str | None = None) -> Queries[dict[str, str]]:
     def rows_of(table: sa.Table, id_: str) -> sa.Select[Any]:
         which = table.c.id == id_
         which = which | t.of_tenants(table, id_) if tenant is None else which
@@ -41,7 +41,7 @@ def _keeps_key(now: str) -> sa.ColumnElement[bool]:
     return t.LIVE_OR_DEAD | (t.run.c.ended_at >= shifted(now, -KEY_SECONDS))
 
 
-def keeping_keys(jobs: Sequence[str], now: str) -> Steps[set[str]]:
+def keeping_keys(jobs: Sequence[str], now: str) -> Queries[set[str]]:
     """The jobs among these whose idempotency keys hold: they are scheduled, live or dead, or have ended within KEY_SECONDS."""
     if not jobs:
         return set()
@@ -50,7 +50,7 @@ def keeping_keys(jobs: Sequence[str], now: str) -> Steps[set[str]]:
     return {job_id for (job_id,) in (yield Query(sa.union_all(stored, claimed)))}
 
 
-def jobs_between(span: IdRange) -> Steps[list[str]]:
+def jobs_between(span: IdRange) -> Queries[list[str]]:
     ids: set[str] = set()
     for column in (t.job.c.id, t.run.c.job_id):
         rows = yield Query(sa.select(column).distinct().where(column.between(*span)).order_by(column).limit(5))

@@ -24,7 +24,7 @@ from rota.sched.store.sql.changes import cancel_runs, end_jobs
 from rota.sched.store.sql.claim import DUE
 from rota.sched.store.sql.limits import limits_of
 from rota.sched.store.sql.pauses import write_pauses
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 from rota.sched.store.values import Fired
 lazy from rota.sched.store.sql.base import Base
 
@@ -39,7 +39,7 @@ _ANY_BACKFILLED = sa.select(_r.job_id).where(*_LIVE, t.BACKFILLED).limit(1)
 _FIRST_HELD = sa.select(_r.scheduled_for).where(*_LIVE, t.BACKFILLED, _r.state == "held").order_by(_r.due_at).limit(1)
 
 
-def _alive(job_id: str) -> Steps[tuple[int, Beside | None]]:
+def _alive(job_id: str) -> Queries[tuple[int, Beside | None]]:
     """The arguments `live` and `beside` of `TickPlan.add`.
 
     `live` counts the schedule's live runs, without backfilled ones. `beside` is None unless it has backfilled ones.
@@ -53,9 +53,9 @@ def _alive(job_id: str) -> Steps[tuple[int, Beside | None]]:
 
 
 @transaction()
-def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
-    yield from store.check_live(member)
-    admitted = yield from admit(store, member, limit)
+def fire(store: Base, node: int, limit: int) -> Queries[Fired]:
+    yield from store.check_live(node)
+    admitted = yield from admit(store, node, limit)
     now = yield from store.now()
     queues = [name for name, _ in (yield Query(GOING)) if name not in store.closed]
     rows = yield from _urgent(store, now)
@@ -70,12 +70,12 @@ def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
         job = Due(row.id, row.scheduled_for, row.schedule, row.runs_left, row.missed, row.zone_data, ahead, calendar)
         live, beside = (yield from _alive(row.id)) if takes_turns(row.schedule) else (0, None)
         ticks.add(job, live=live, beside=beside)
-    runs, cancelled = yield from apply(store, ticks, member)
+    runs, cancelled = yield from apply(store, ticks, node)
     dispatches = sorted(run.to_dispatch() for run in (*admitted, *runs))
     return Fired(dispatches, ticks.broken, len(ticks.skipped), cancelled)
 
 
-def _urgent(store: Base, now: str) -> Steps[list[Any]]:
+def _urgent(store: Base, now: str) -> Queries[list[Any]]:
     """Locks the urgent schedules that are due."""
     rows = []
     for (queue, priority), room in store.urgent_ticks.items():
@@ -86,7 +86,7 @@ def _urgent(store: Base, now: str) -> Steps[list[Any]]:
     return rows
 
 
-def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[Run], int]]:
+def apply(store: Base, ticks: TickPlan, node: int | None) -> Queries[tuple[list[Run], int]]:
     """Applies a plan for due schedules. Returns the runs to dispatch, and the number of runs that it cancelled."""
     now, j, cancelled = rfc3339(ticks.now), t.job.c, 0
     for job_id, at in sorted(ticks.replaced):
@@ -107,9 +107,9 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
         run = run._replace(catchup=fire.catchup, missed=fire.missed, policy=with_nominal(run.policy, fire.nominal))
         mine = gates(limits(job), run, alone=takes_turns(job.schedule))
         # `fire.waits` says that the run has to wait for earlier runs of its job. Without it, only real limits can hold
-        # the run, and the rule against overlap cannot. If a user's change has created the run (`member` is None), a
+        # the run, and the rule against overlap cannot. If a user's change has created the run (`node` is None), a
         # scheduler checks its limits later.
-        if mine is None or member is None or (only_alone(mine) and not fire.waits):
+        if mine is None or node is None or (only_alone(mine) and not fire.waits):
             new.append(run._replace(limits=mine))
         else:
             new.append(run.held(mine))
@@ -135,10 +135,10 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
     for job_id, reason in ticks.broken:
         yield Query(sa.update(t.job).where(j.id == job_id).values(paused=True, waits_for=None))
         yield from write_pauses(store, "job", {job_id: StoredPause(reason=reason)})
-    return (runs if member is None else (yield from store.dispatch(runs, member, now))), cancelled
+    return (runs if node is None else (yield from store.dispatch(runs, node, now))), cancelled
 
 
-def _give_way(store: Base, jobs: Collection[str], now: str) -> Steps[None]:
+def _give_way(store: Base, jobs: Collection[str], now: str) -> Queries[None]:
     """Lets the held regular runs of these schedules start before the runs that a backfill has added for past ticks.
 
     Held runs start in the order of their due times, so this moves the due times of the backfilled runs into the future.
@@ -151,7 +151,7 @@ def _give_way(store: Base, jobs: Collection[str], now: str) -> Steps[None]:
     yield from store.write(run._replace(due_at=at, expires_at=expiry(at, run.policy)) for run, at in later)
 
 
-def settle_ticks(store: Base, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
+def settle_ticks(store: Base, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Queries[None]:
     yield from apply(store, plan, None)
     due = {rfc3339(tick): rfc3339(at) for tick, at in ready.items()}
     runs = yield from store.lock_runs(t.run.c.scheduled_for.in_(due), job=job_id)

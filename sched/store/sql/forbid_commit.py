@@ -24,7 +24,7 @@ _NO_PRIVILEGE = 1227
 _SET_TRANSACTION = re.compile(r"\s*set\s+(session\s+)?transaction\b", re.IGNORECASE)
 
 
-def seal(connection: sa.Connection) -> AbstractContextManager[None]:
+def forbid_commit(connection: sa.Connection) -> AbstractContextManager[None]:
     """Makes sure that the handler cannot end the transaction."""
     if connection.dialect.name == "sqlite":
         return _authorizer(connection)

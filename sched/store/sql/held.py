@@ -15,18 +15,18 @@ from rota.sched.store.sql import pauses
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.by_primary_key import KEYS, in_portions
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 
 _j, _r = t.job.c, t.run.c
 _PAUSED = sa.select(_j.id, pauses.paused_at("job", _j.id)).where(_j.id.in_(KEYS), _j.paused)
 
 
-def lock_pending(store: Base, job_id: str) -> Steps[list[str]]:
+def lock_pending(store: Base, job_id: str) -> Queries[list[str]]:
     runs = yield from store.lock_runs(_r.ended_at.is_(None), _r.state != "running", job=job_id)
     return [run.scheduled_for for run in runs]
 
 
-def unclaim(store: Base, job_id: str, tick: str) -> Steps[None]:
+def unclaim(store: Base, job_id: str, tick: str) -> Queries[None]:
     (run,) = (yield from store.runs_of([RunKey(job_id, tick)])).values()
     yield from store.forget([run.key])
     row = {
@@ -42,7 +42,7 @@ def unclaim(store: Base, job_id: str, tick: str) -> Steps[None]:
     yield Query(sa.insert(t.job), [row])
 
 
-def write_held(store: Base, job_id: str, runs: Sequence[HeldRun]) -> Steps[None]:
+def write_held(store: Base, job_id: str, runs: Sequence[HeldRun]) -> Queries[None]:
     if not runs:
         return
     changes, now = {RunKey(job_id, run.tick): run for run in runs}, (yield from store.now())
@@ -55,7 +55,7 @@ def write_held(store: Base, job_id: str, runs: Sequence[HeldRun]) -> Steps[None]
     yield from store.write(changed)
 
 
-def note_pause(store: Base, job_id: str, who: tuple[str, str, str | None] | None) -> Steps[bool]:
+def note_pause(store: Base, job_id: str, who: tuple[str, str, str | None] | None) -> Queries[bool]:
     keys = [run.key for run in (yield from store.lock_runs(_r.ended_at.is_(None), job=job_id))]
     paused = yield from pauses.of_runs(keys)
     changed = {run_target(*key): who and StoredPause(*who) for key in keys if (key in paused) == (who is None)}
@@ -63,7 +63,7 @@ def note_pause(store: Base, job_id: str, who: tuple[str, str, str | None] | None
     return bool(changed)
 
 
-def inherit(store: Base, job_id: str, ticks: Sequence[str]) -> Steps[None]:
+def inherit(store: Base, job_id: str, ticks: Sequence[str]) -> Queries[None]:
     ((queue, args, policy),) = yield Query(sa.select(_j.queue, _j.args, _j.policy).where(_j.id == job_id))
     runs = (yield from store.runs_of([RunKey(job_id, tick) for tick in ticks])).values()
     yield from store.write(
@@ -73,7 +73,7 @@ def inherit(store: Base, job_id: str, ticks: Sequence[str]) -> Steps[None]:
     )
 
 
-def hold_paused(runs: Sequence[Run]) -> Steps[dict[RunKey, Run]]:
+def hold_paused(runs: Sequence[Run]) -> Queries[dict[RunKey, Run]]:
     """Keeps locked runs from starting if their job is paused: puts them into the state `held`, and returns them.
 
     A run that was triggered or redriven during the pause is not stopped. If another transaction has locked the

@@ -21,8 +21,8 @@ from rota.sched.store.sql.overdue import check_expected
 from rota.sched.store.sql.pauses import forget_ended
 from rota.sched.store.sql.receipts import tick_of
 from rota.sched.store.sql.tables import LIVE_OR_DEAD
-from rota.sched.store.transaction import Query, Steps, transaction
-lazy from rota.sched.store.protocol import AsyncLink, DropQueues
+from rota.sched.store.transaction import Queries, Query, transaction
+lazy from rota.sched.store.protocol import AsyncStoreConnection, DropQueues
 lazy from rota.sched.store.sql.base import Base
 
 SERVED_SECONDS = 7 * 86_400.0
@@ -31,29 +31,31 @@ PORTION = 1000
 """The most ended runs that one transaction deletes."""
 SHORTER_SECONDS = 150
 """The store reports a scheduler's shorter `history_keep` for this long after that scheduler's last round."""
-MEMBER_SECONDS = 2 * 86_400.0
+NODE_SECONDS = 2 * 86_400.0
 """The rows of schedulers and workers are kept this long after their processes have ended."""
 
 
-async def keep_house(store: Base, link: AsyncLink, keep: float | None, drop: DropQueues) -> list[str]:
-    keep = await link.run(_note_keep(store, keep))
+async def run_housekeeping(
+    store: Base, connection: AsyncStoreConnection, keep: float | None, drop: DropQueues
+) -> list[str]:
+    keep = await connection.run(_note_keep(store, keep))
     lines = [
-        *await link.run(follow_clock(store)),
-        *await sweep_all(store, link),
-        *await link.run(check_expected(store)),
-        *await link.run(drop_excess()),
+        *await connection.run(follow_clock(store)),
+        *await sweep_all(store, connection),
+        *await connection.run(check_expected(store)),
+        *await connection.run(drop_excess()),
     ]
-    await link.run(forget_pause_of_all(store))
-    unused = await link.run(_unused(store))
-    gone = await link.run(_forget_queues(store, await drop(unused))) if unused else []
+    await connection.run(forget_pause_of_all(store))
+    unused = await connection.run(_unused(store))
+    gone = await connection.run(_forget_queues(store, await drop(unused))) if unused else []
     if gone:
         lines.append(f"deleted queues without jobs or workers: {', '.join(gone)}")
-    ended, before = 0, await link.run(_old_before(store, keep))
-    if before and (await settle_all(store, link)).locked:  # a job with `needs` still lacks an old outcome
+    ended, before = 0, await connection.run(_old_before(store, keep))
+    if before and (await settle_all(store, connection)).locked:  # a job with `needs` still lacks an old outcome
         before = ""
-    while gone_now := await link.run(_forget(store, before)):
+    while gone_now := await connection.run(_forget(store, before)):
         ended += gone_now
-    await forget_edges(store, link)
+    await forget_edges(store, connection)
     for forget in (
         mailboxes.forget(store),
         run_starts.forget(),
@@ -61,13 +63,13 @@ async def keep_house(store: Base, link: AsyncLink, keep: float | None, drop: Dro
         streams.forget(store, keep),
         forget_late(store, keep),
     ):
-        while await link.run(forget):
+        while await connection.run(forget):
             pass
     return [*lines, f"deleted {count_text(ended, 'ended run')}"] if ended else lines
 
 
 @transaction()
-def _note_keep(store: Base, keep: float | None) -> Steps[float]:
+def _note_keep(store: Base, keep: float | None) -> Queries[float]:
     """Stores a scheduler's `history_keep`, unless a shorter one applies. Returns it, or the stored one if it is None."""
     now, s = (yield from store.now()), t.store.c
     ((stored, since),) = yield Query(sa.select(s.keep_s, s.keep_set_at).with_for_update())
@@ -81,17 +83,17 @@ def _note_keep(store: Base, keep: float | None) -> Steps[float]:
 
 
 @transaction(reads=True)
-def _old_before(store: Base, keep: float) -> Steps[str]:
+def _old_before(store: Base, keep: float) -> Queries[str]:
     """The oldest day of history to keep, as YYYY-MM-DD. Empty if history has no run from before that day."""
     before = shifted((yield from store.now()), -keep)[:10]
     return before if (yield Query(_ended_before(before).limit(1))) else ""
 
 
 @transaction()
-def _forget(store: Base, before: str) -> Steps[int]:
+def _forget(store: Base, before: str) -> Queries[int]:
     """Deletes up to PORTION runs that ended before the day `before`, and returns their number.
 
-    It also deletes expired keys, old members, and other rows that no job needs any more.
+    It also deletes expired keys, old nodes, and other rows that no job needs any more.
     """
     now, m = (yield from store.now()), t.member.c
     if gone := [(job_id, tick) for job_id, tick in (yield Query(_ended_before(before).limit(PORTION)))]:
@@ -106,13 +108,13 @@ def _forget(store: Base, before: str) -> Steps[int]:
     for table in (t.key_runner, t.former_key):
         yield from _forget_with_jobs(table)
     yield from _forget_with_jobs(t.former_name, t.former_name.c.until < now)
-    yield Query(sa.delete(t.member).where(m.state != "live", m.ended_at < shifted(now, -MEMBER_SECONDS)))
+    yield Query(sa.delete(t.member).where(m.state != "live", m.ended_at < shifted(now, -NODE_SECONDS)))
     yield Query(sa.update(t.store).values(kept_at=now))
     return len(gone)
 
 
 @transaction()
-def _unused(store: Base) -> Steps[list[str]]:
+def _unused(store: Base) -> Queries[list[str]]:
     """The queues without jobs, runs and workers."""
     served = sa.select(t.served.c.queue).where(t.served.c.seen_at > shifted((yield from store.now()), -SERVED_SECONDS))
     live = sa.select(t.run.c.queue).where(LIVE_OR_DEAD)
@@ -127,8 +129,8 @@ def _unused(store: Base) -> Steps[list[str]]:
 
 
 @transaction()
-def _forget_queues(store: Base, names: Sequence[str]) -> Steps[list[str]]:
-    gone = sorted({*names} & {*(yield from _unused(store).steps())})
+def _forget_queues(store: Base, names: Sequence[str]) -> Queries[list[str]]:
+    gone = sorted({*names} & {*(yield from _unused(store).queries())})
     yield Query(Delete(t.queue).where(t.queue.c.queue.in_(gone)))
     return gone
 
@@ -142,7 +144,7 @@ def _is_there(job: sa.ColumnElement[str]) -> sa.ColumnElement[bool]:
     return sa.exists().where(t.job.c.id == job) | sa.exists().where(t.run.c.job_id == job, LIVE_OR_DEAD)
 
 
-def _forget_with_jobs(table: sa.Table, *where: sa.ColumnElement[bool]) -> Steps[None]:
+def _forget_with_jobs(table: sa.Table, *where: sa.ColumnElement[bool]) -> Queries[None]:
     """Deletes the rows whose job is neither scheduled, nor alive or dead, nor in the line of an order key."""
     key, job = table.c[0], table.c.job_id
     gone = sa.select(key, job).where(~_is_there(job), ~sa.exists().where(t.order_place.c.job_id == job), *where)
@@ -150,7 +152,7 @@ def _forget_with_jobs(table: sa.Table, *where: sa.ColumnElement[bool]) -> Steps[
         yield Query(sa.delete(table).where(key == each, job == job_id, *where))
 
 
-def _forget_keys(now: str) -> Steps[None]:
+def _forget_keys(now: str) -> Queries[None]:
     """Deletes the keys that have expired, except those whose job still keeps its key."""
     k, old = t.key.c, shifted(now, -KEY_RECHECK_SECONDS)
     expired = yield Query(sa.select(k.id, k.job_id, k.request).where(k.until < old).with_for_update(skip_locked=True))
@@ -168,7 +170,7 @@ def _forget_keys(now: str) -> Steps[None]:
             yield Query(Delete(t.key).where(t.key.c.id.in_(gone)))
 
 
-def _forget_schedules() -> Steps[None]:
+def _forget_schedules() -> Queries[None]:
     """Deletes the ended schedules that have no run left."""
     job = t.ended_schedule.c.job_id
     gone = yield Query(sa.select(job).where(~sa.exists().where(t.run.c.job_id == job)))
@@ -176,7 +178,7 @@ def _forget_schedules() -> Steps[None]:
         yield Query(Delete(t.ended_schedule).where(job.in_(ids)))
 
 
-def _forget_checkpoints() -> Steps[None]:
+def _forget_checkpoints() -> Queries[None]:
     """Deletes the checkpoints of ended runs that neither a redrive nor a backfill can run again."""
     c, r = t.run_checkpoint.c, t.run.c
     run = sa.exists().where(r.job_id == c.job_id, r.scheduled_for == c.scheduled_for)

@@ -12,7 +12,7 @@ from rota.sched.base.errors import Refused
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.drivers import MYSQL
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 
 _REST = 1024 * 1024
 """The room in a statement for the rest of a row: its errors, its result, and what `on_dead` adds."""
@@ -28,7 +28,7 @@ def brief(columns: Iterable[Any]) -> list[Any]:
     ]
 
 
-def args_of(row: Any, *, job: bool = False) -> Steps[str]:
+def args_of(row: Any, *, job: bool = False) -> Queries[str]:
     """The whole arguments of a job's or a run's row."""
     if row.args != LEFT_OUT_JSON:
         return str(row.args)
@@ -38,7 +38,7 @@ def args_of(row: Any, *, job: bool = False) -> Steps[str]:
     return str(found[0][0]) if found else LEFT_OUT_JSON
 
 
-def check_packet(dialect: str, texts: Iterable[str]) -> Steps[None]:
+def check_packet(dialect: str, texts: Iterable[str]) -> Queries[None]:
     """Raises Refused for arguments that may exceed `max_allowed_packet` in a later statement.
 
     Schedulers turn many due jobs into runs in one transaction, and one such job would make it fail for all.

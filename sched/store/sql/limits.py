@@ -17,7 +17,7 @@ from rota.sched.store.pauses import StoredPause, joined_state, split_state
 from rota.sched.store.sql import pauses
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, in_portions
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.limits.admission import HeldGroup
 lazy from rota.sched.store.sql.base import Base
@@ -44,24 +44,24 @@ A dead run keeps its gates, so that the rule still holds after a redrive.
 _HELD = sa.select(*t.RUN).where(_r.waits_for == "limit")
 
 
-def clock(store: Base) -> Steps[datetime]:
+def clock(store: Base) -> Queries[datetime]:
     return datetime.fromisoformat((yield from store.now()))
 
 
-def lock_turns(store: Base) -> Steps[datetime]:
+def lock_turns(store: Base) -> Queries[datetime]:
     yield Query(sa.select(t.store.c.id).with_for_update())
     return (yield from store.clock())
 
 
-def known_limits() -> Steps[dict[str, StoredLimit]]:
+def known_limits() -> Queries[dict[str, StoredLimit]]:
     return _by_name((yield Query(_LIMITS)))
 
 
-def named_limits(names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
+def named_limits(names: Collection[str]) -> Queries[dict[str, StoredLimit]]:
     return _by_name((yield from in_portions(_NAMED, names)))
 
 
-def lock_limits(names: Collection[str] | None) -> Steps[dict[str, StoredLimit]]:
+def lock_limits(names: Collection[str] | None) -> Queries[dict[str, StoredLimit]]:
     """Reads these limits, or all. With the lock, it also sees past the snapshot of a caller's transaction."""
     if names is None:
         return _by_name((yield Query(_LIMITS.with_for_update())))
@@ -77,7 +77,7 @@ def _by_name(rows: Sequence[Any]) -> dict[str, StoredLimit]:
     return found
 
 
-def limits_of(store: Base, runs: Iterable[Any]) -> Steps[Callable[[Any], list[StoredLimit]]]:
+def limits_of(store: Base, runs: Iterable[Any]) -> Queries[Callable[[Any], list[StoredLimit]]]:
     """Reads the limits that these runs or jobs may have. Returns a function that gives them for each."""
     kinds = {(run.queue, run.handler, run.tenant) for run in runs}
     declared: defaultdict[str, set[str]] = defaultdict(set)
@@ -89,7 +89,7 @@ def limits_of(store: Base, runs: Iterable[Any]) -> Steps[Callable[[Any], list[St
     return lambda run: [known[name] for name in names[run.queue, run.handler, run.tenant] if name in known]
 
 
-def write_limits(store: Base, limits: Mapping[str, StoredLimit]) -> Steps[None]:
+def write_limits(store: Base, limits: Mapping[str, StoredLimit]) -> Queries[None]:
     rows, old = [], (yield from pauses.read_pauses("limit", limits))
     for name, limit in limits.items():
         state, pause = split_state(limit.state)
@@ -104,7 +104,7 @@ def write_limits(store: Base, limits: Mapping[str, StoredLimit]) -> Steps[None]:
         yield Query(sa.insert(t.limit), rows)
 
 
-def withdraw(store: Base, name: str | None) -> Steps[None]:
+def withdraw(store: Base, name: str | None) -> Queries[None]:
     # A scheduler locks its own row while it turns due jobs into runs. So this waits for those transactions, which may
     # not have seen a new limit.
     live = (t.member.c.kind == "scheduler", t.member.c.state == "live")
@@ -118,19 +118,19 @@ def withdraw(store: Base, name: str | None) -> Steps[None]:
     yield from store.write(run._replace(limits=gates(limits(run), run, alone=is_alone(run))) for run in counted)
 
 
-def renewal() -> Steps[Progress | None]:
+def renewal() -> Queries[Progress | None]:
     rows: list[Any] = yield Query(sa.select(t.regating))
     return next((Progress(row.after_job and (row.after_job, row.after_tick), row.again) for row in rows), None)
 
 
-def note_renewal(progress: Progress | None) -> Steps[None]:
+def note_renewal(progress: Progress | None) -> Queries[None]:
     yield Query(sa.delete(t.regating))
     if progress is not None:
         job, tick = progress.after or (None, None)
         yield Query(sa.insert(t.regating).values(name="pass", again=progress.again, after_job=job, after_tick=tick))
 
 
-def renew_gates(store: Base, after: Sequence[str] | None, most: int) -> Steps[Progress]:
+def renew_gates(store: Base, after: Sequence[str] | None, most: int) -> Queries[Progress]:
     job_id, tick = after or ("", "")
     later = (_r.ended_at.is_(None), _r.job_id >= job_id, sa.or_(_r.job_id > job_id, _r.scheduled_for > tick))
     runs = [Run(*row) for row in (yield Query(_HELD.where(*later).order_by(_r.job_id, _r.scheduled_for).limit(most)))]
@@ -140,7 +140,7 @@ def renew_gates(store: Base, after: Sequence[str] | None, most: int) -> Steps[Pr
     return Progress(runs[-1].key if len(runs) == most else None, bool(skipped))
 
 
-def outdated(store: Base, take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
+def outdated(store: Base, take: Mapping[HeldGroup, int]) -> Queries[set[str]]:
     runs = []
     for group, number in take.items():
         rows = yield Query(_HELD.where(t.in_group(group.limits, group.priority)).order_by(_r.due_at).limit(number))
@@ -149,7 +149,7 @@ def outdated(store: Base, take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
     return {str(run.limits) for run in runs if run.key in new}
 
 
-def _new_gates(store: Base, runs: Sequence[Run]) -> Steps[dict[RunKey, str | None]]:
+def _new_gates(store: Base, runs: Sequence[Run]) -> Queries[dict[RunKey, str | None]]:
     """The new gates of the held runs whose stored gates are out of date.
 
     Skips paused runs, which get theirs when they are resumed.
@@ -159,7 +159,7 @@ def _new_gates(store: Base, runs: Sequence[Run]) -> Steps[dict[RunKey, str | Non
     return {run.key: new[run.key] for run in held if new[run.key] != run.limits}
 
 
-def hold(store: Base, runs: Sequence[Run], new: Collection[RunKey]) -> Steps[list[Run]]:
+def hold(store: Base, runs: Sequence[Run], new: Collection[RunKey]) -> Queries[list[Run]]:
     """Holds the runs that have limits. Returns the others."""
     limits = yield from gates_of(store, runs, new)
     yield from store.write(run.held(mine) for run in runs if (mine := limits[run.key]))
@@ -167,7 +167,7 @@ def hold(store: Base, runs: Sequence[Run], new: Collection[RunKey]) -> Steps[lis
     return [run._replace(limits=None) for run in runs if not limits[run.key]]
 
 
-def gates_of(store: Base, runs: Sequence[Run], new: Collection[RunKey] = ()) -> Steps[dict[RunKey, str | None]]:
+def gates_of(store: Base, runs: Sequence[Run], new: Collection[RunKey] = ()) -> Queries[dict[RunKey, str | None]]:
     """The gates of each run.
 
     `new` has the runs that were just claimed from one-off jobs, which need no check for overlap.

@@ -15,11 +15,11 @@ import sqlalchemy as sa
 from rota.sched.base.durations import duration_text, rfc3339, shifted
 from rota.sched.base.errors import Unreachable
 from rota.sched.model.access import Right
-from rota.sched.store.common.live_members import refuse_if_live
+from rota.sched.store.common.live_nodes import refuse_if_live
 from rota.sched.store.common.migration_progress import reported
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import CLOCKS
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 from sqlalchemy import exc
 from sqlalchemy.schema import CreateIndex, CreateTable
 lazy from alembic import command
@@ -95,7 +95,7 @@ def _value(connection: sa.Connection, column: sa.Column[Any]) -> Any:
     return connection.scalar(sa.select(column)) if sa.inspect(connection).has_table(column.table.name) else None
 
 
-def missing_migrations(dialect: str) -> Steps[list[str]]:
+def missing_migrations(dialect: str) -> Queries[list[str]]:
     """The numbers of the migrations that the store lacks. Empty for a database whose catalog Rota cannot query."""
     if dialect not in _HAS_TABLE:
         return []

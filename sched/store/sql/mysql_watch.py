@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 from rota.sched.base.errors import Unreachable
-from rota.sched.store.sql.link import CONNECT_SECONDS, connect
+from rota.sched.store.sql.connection import CONNECT_SECONDS, connect
 from rota.sched.watchdog import NO_ANSWER, Watch, unproven
 from sqlalchemy import exc
 
@@ -52,7 +52,7 @@ The proxy shares sessions, so their state is unknown.
 class ProcessList:
     """The sessions of the servers behind a URL.
 
-    `engine` returns an engine without a pool, whose connections obey a deadline (`limit_connecting` in link.py).
+    `engine` returns an engine without a pool, whose connections obey a deadline (`limit_connecting` in connection.py).
     """
 
     def __init__(self, engine: Callable[[], sa.Engine]) -> None:

@@ -15,8 +15,8 @@ from rota.sched.model.states import STATES, is_admitted
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, locking, portions
 from rota.sched.store.sql.changes import cancel_job
-from rota.sched.store.transaction import Query, Steps
-lazy from rota.sched.store.common.needs.waiters import Place
+from rota.sched.store.transaction import Queries, Query
+lazy from rota.sched.store.common.needs.waiters import EdgeKey
 lazy from rota.sched.store.sql.base import Base
 
 _e, _j, _r = t.need.c, t.job.c, t.run.c
@@ -56,7 +56,7 @@ _STATES = sa.select(_e.member, _SHOWN, _e.outcome).where(_e.waiter.in_(KEYS)).or
 _NOT_ENDED = {*STATES, "scheduled", "paused", "dead"}
 
 
-def _after(after: Place) -> sa.ColumnElement[bool]:
+def _after(after: EdgeKey) -> sa.ColumnElement[bool]:
     """The edges of a waiter that follow a key, in a form for which every database uses a range of the index."""
     waiter, place, member = after
     return sa.and_(_e.waiter == waiter, _e.place >= place, sa.or_(_e.place > place, _e.member > member))
@@ -66,12 +66,12 @@ def _key(edge: Sequence[Any]) -> dict[str, Any]:
     return {f"its_{column.name}": value for column, value in zip(_KEY, edge, strict=False)}
 
 
-def with_edges(waiters: Sequence[str]) -> Steps[set[str]]:
+def with_edges(waiters: Sequence[str]) -> Queries[set[str]]:
     rows = yield from in_portions(sa.select(_e.waiter).where(_e.waiter.in_(KEYS), _e.place == 0), waiters)
     return {waiter for (waiter,) in rows}
 
 
-def unfit(ids: Sequence[str]) -> Steps[dict[str, str]]:
+def unfit(ids: Sequence[str]) -> Queries[dict[str, str]]:
     """The ids that name no one-off job.
 
     A schedule that has ended has no row in `job`, so it is recognized only by having several runs.
@@ -84,53 +84,53 @@ def unfit(ids: Sequence[str]) -> Steps[dict[str, str]]:
     return {job_id: "schedule" if found[job_id] else UNKNOWN for job_id in ids if found[job_id] != 1}
 
 
-def edges_to(members: Sequence[str]) -> Steps[list[Edge]]:
+def edges_to(members: Sequence[str]) -> Queries[list[Edge]]:
     rows = yield from in_portions(sa.select(*_KEY, _e.regardless, _e.own).where(_e.member.in_(KEYS)), members)
     return [Edge(*row) for row in rows]
 
 
-def own_members(waiters: Sequence[str], most: int) -> Steps[list[str]]:  # noqa: ARG001 - it may read more
+def own_members(waiters: Sequence[str], most: int) -> Queries[list[str]]:  # noqa: ARG001 - it may read more
     own = sa.select(_e.member).where(_e.own, sa.func.coalesce(_e.outcome, "dead") == "dead")
     return [member for (member,) in (yield from in_portions(own.where(_e.waiter.in_(KEYS)), waiters))]
 
 
-def cancelled_among(ids: Sequence[str]) -> Steps[set[str]]:
+def cancelled_among(ids: Sequence[str]) -> Queries[set[str]]:
     rows = yield from in_portions(sa.select(_r.job_id, _r.state).where(_r.job_id.in_(KEYS)), ids)
     return {job_id for job_id, state in rows if state == "cancelled"}
 
 
-def note_members_paused(waiter: str) -> Steps[None]:
+def note_members_paused(waiter: str) -> Queries[None]:
     yield Query(sa.update(t.job).where(_j.id == waiter).values(members_paused=True))
 
 
-def paused_waiters(ids: Sequence[str]) -> Steps[dict[str, bool]]:
+def paused_waiters(ids: Sequence[str]) -> Queries[dict[str, bool]]:
     rows = yield from in_portions(sa.select(_j.id, _j.members_paused).where(_j.id.in_(KEYS), _j.paused), ids)
     return {job_id: bool(whole) for job_id, whole in rows}
 
 
-def lock_edges(store: Base) -> Steps[None]:
+def lock_edges(store: Base) -> Queries[None]:
     yield from store.numbers(1)
 
 
-def add_edges(store: Base, edges: Sequence[Edge]) -> Steps[None]:
+def add_edges(store: Base, edges: Sequence[Edge]) -> Queries[None]:
     now = yield from store.now()
     for some in portions(edges):
         yield Query(sa.insert(t.need), [e._asdict() | {"checked_at": None if e.place else now} for e in some])
 
 
-def waiting_for(members: Sequence[str]) -> Steps[list[str]]:
+def waiting_for(members: Sequence[str]) -> Queries[list[str]]:
     rows = yield from in_portions(sa.select(_e.waiter, _e.outcome).where(_e.member.in_(KEYS)), members)
     return list({waiter for waiter, outcome in rows if outcome is None})
 
 
-def first_open(store: Base, waiters: Sequence[str], each: int) -> Steps[list[OpenEdge]]:
+def first_open(store: Base, waiters: Sequence[str], each: int) -> Queries[list[OpenEdge]]:
     rows = []
     for waiter in waiters:
         rows += yield Query(_FIRST_OPEN, {"waiter": waiter, "most": each})
     return (yield from _open_edges(store, rows))
 
 
-def open_after(store: Base, after: Place | None, most: int) -> Steps[list[OpenEdge]]:
+def open_after(store: Base, after: EdgeKey | None, most: int) -> Queries[list[OpenEdge]]:
     if after is None:
         rows = yield Query(_OPEN.order_by(*(column.desc() for column in _KEY)), {"most": most})
     else:
@@ -139,7 +139,7 @@ def open_after(store: Base, after: Place | None, most: int) -> Steps[list[OpenEd
     return (yield from _open_edges(store, rows))
 
 
-def _open_edges(store: Base, rows: Sequence[Any]) -> Steps[list[OpenEdge]]:
+def _open_edges(store: Base, rows: Sequence[Any]) -> Queries[list[OpenEdge]]:
     now, edges = (yield from store.now()) if any(row[-1] for row in rows) else "", []
     for *edge, state, retry_at in rows:
         seconds = max(seconds_between(now, retry_at), 0) if retry_at else 0
@@ -148,7 +148,7 @@ def _open_edges(store: Base, rows: Sequence[Any]) -> Steps[list[OpenEdge]]:
     return edges
 
 
-def lock_waiters(store: Base, ids: Sequence[str]) -> Steps[dict[str, bool]]:
+def lock_waiters(store: Base, ids: Sequence[str]) -> Queries[dict[str, bool]]:
     calls = yield from store.callers(ids)
     runs, busy = yield from store.free_runs_of({call.run for call in calls}, whole=False)
     # A redrive and a pause can make a parent a job again.
@@ -161,7 +161,7 @@ def lock_waiters(store: Base, ids: Sequence[str]) -> Steps[dict[str, bool]]:
     return own | {each: mine.get(each) is not None for each in left if jobs_of[each] not in locked}
 
 
-def note_ends(edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
+def note_ends(edges: Sequence[OpenEdge]) -> Queries[tuple[int, list[Failure]]]:
     ends = sa.select(_r.job_id, _r.state, _r.reason, _r.result).where(_r.job_id.in_(KEYS))
     found = {job_id: end for job_id, *end in (yield from in_portions(ends, {edge.member for edge in edges}))}
     notes, failures = [], []
@@ -178,29 +178,29 @@ def note_ends(edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
     return len(notes), failures
 
 
-def note_blocked(edges: Sequence[OpenEdge], reason: str) -> Steps[None]:
+def note_blocked(edges: Sequence[OpenEdge], reason: str) -> Queries[None]:
     yield Query(sa.update(t.need).where(_SAME), [{**_key(edge), "outcome": "dead", "reason": reason} for edge in edges])
 
 
-def note_first(store: Base, waiter: str, most: int) -> Steps[tuple[int, list[Failure]]]:
+def note_first(store: Base, waiter: str, most: int) -> Queries[tuple[int, list[Failure]]]:
     return (yield from store.note_ends([edge for edge in (yield from store.first_open([waiter], most)) if edge.ended]))
 
 
-def still_open(waiters: Sequence[str]) -> Steps[set[str]]:
+def still_open(waiters: Sequence[str]) -> Queries[set[str]]:
     found = set()
     for waiter in waiters:
         found |= {each for (each,) in (yield Query(_HAS_OPEN, {"waiter": waiter}))}
     return found
 
 
-def reopen(waiters: Sequence[str]) -> Steps[set[str]]:
+def reopen(waiters: Sequence[str]) -> Queries[set[str]]:
     revived = sa.select(*_KEY).where(_e.outcome == "dead", _STATE != "dead")
     if rows := (yield from in_portions(revived.where(_e.waiter.in_(KEYS)), waiters)):
         yield Query(sa.update(t.need).where(_SAME), [{**_key(row), "outcome": None, "reason": None} for row in rows])
     return {row[0] for row in rows}
 
 
-def release(store: Base, waiters: Sequence[str]) -> Steps[None]:
+def release(store: Base, waiters: Sequence[str]) -> Queries[None]:
     now, due = (yield from store.now()), []
     jobs = sa.select(_j.id, _j.scheduled_for, _j.order_key)
     rows = yield from in_portions(jobs.where(_j.id.in_(KEYS)), waiters)
@@ -212,23 +212,23 @@ def release(store: Base, waiters: Sequence[str]) -> Steps[None]:
         yield Query(sa.update(t.job).where(_j.id == sa.bindparam("its_id")), due)
 
 
-def give_up(store: Base, reasons: Mapping[str, str]) -> Steps[None]:
+def give_up(store: Base, reasons: Mapping[str, str]) -> Queries[None]:
     now = yield from store.now()
     for job_id, why in reasons.items():
         yield from cancel_job(store, job_id, why, now)
 
 
-def member_rows(after: Place, most: int, *, results: bool) -> Steps[list[Any]]:
+def member_rows(after: EdgeKey, most: int, *, results: bool) -> Queries[list[Any]]:
     reason, result = (sa.case((_UNDECIDED, _of_run(_r[name])), else_=_e[name]) for name in ("reason", "result"))
     page = sa.select(_e.place, _e.member, _SHOWN, reason, result if results else sa.null())
     return (yield Query(page.where(_after(after)).order_by(*_KEY).limit(most)))
 
 
-def member_states(waiter: str, named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
+def member_states(waiter: str, named: int) -> Queries[dict[str, tuple[int, list[str]]]]:
     return states_of_all([waiter], named)
 
 
-def states_of_all(waiters: Sequence[str], named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
+def states_of_all(waiters: Sequence[str], named: int) -> Queries[dict[str, tuple[int, list[str]]]]:
     found, states = defaultdict(list), dict[str, str]()
     for member, state, noted in (yield from in_portions(_STATES, waiters)):
         # Prefer a final outcome on an edge, which outlasts history.
@@ -239,7 +239,7 @@ def states_of_all(waiters: Sequence[str], named: int) -> Steps[dict[str, tuple[i
     return {state: (len(ids), ids[:named]) for state, ids in found.items()}
 
 
-def branches(waiter: str) -> Steps[list[Branch]]:
+def branches(waiter: str) -> Queries[list[Branch]]:
     """The edges below a waiter, at all depths, whose members are waiters themselves.
 
     Reads level by level, because MariaDB and MySQL end a recursive statement at a depth of 1,000.
@@ -253,22 +253,22 @@ def branches(waiter: str) -> Steps[list[Branch]]:
     return found
 
 
-def await_end(store: Base, job_id: str) -> Steps[None]:
+def await_end(store: Base, job_id: str) -> Queries[None]:
     yield from store.lock_runs(job=job_id)
 
 
-def unchecked(store: Base, seconds: float, most: int) -> Steps[list[str]]:
+def unchecked(store: Base, seconds: float, most: int) -> Queries[list[str]]:
     old = sa.select(_e.waiter).where(_e.checked_at < shifted((yield from store.now()), -seconds))
     return [waiter for (waiter,) in (yield Query(old.limit(most)))]
 
 
-def checked(store: Base, waiters: Sequence[str]) -> Steps[None]:
+def checked(store: Base, waiters: Sequence[str]) -> Queries[None]:
     first = sa.update(t.need).where(_e.waiter == sa.bindparam("its_waiter"), _e.place == 0)
     if waiters:
         yield Query(first.values(checked_at=(yield from store.now())), [{"its_waiter": each} for each in waiters])
 
 
-def drop_edges(waiters: Sequence[str], most: int) -> Steps[None]:
+def drop_edges(waiters: Sequence[str], most: int) -> Queries[None]:
     for waiter in waiters:
         last = sa.select(*_KEY).where(_e.waiter == waiter).order_by(*(each.desc() for each in _KEY))
         beyond = yield Query(last.offset(most).limit(1))

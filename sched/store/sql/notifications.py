@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import sqlalchemy as sa
 from rota.sched.store.sql import tables as t
-from rota.sched.store.transaction import Query, Steps, first_value, transaction
+from rota.sched.store.transaction import Queries, Query, first_value, transaction
 lazy from rota.sched.store.sql.base import Base
 
 LISTEN_SECONDS = 0.1
@@ -22,28 +22,28 @@ async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str
     """
     if store.dialect != "sqlite":
         return
-    link, version, known = store.async_link("listen"), 0, set[str]()
+    connection, version, known = store.async_connection("listen"), 0, set[str]()
     try:
         while True:
             await asyncio.sleep(LISTEN_SECONDS)
-            before, version = version, await link.run(_version())
+            before, version = version, await connection.run(_version())
             if version != before:
                 wake()
-                asked = await link.run(_asked())
+                asked = await connection.run(_asked())
                 for job_id in asked - known:
                     cancelled(job_id)
                 known = asked
     finally:
-        await link.close()
+        await connection.close()
 
 
 @transaction()
-def _version() -> Steps[int]:
+def _version() -> Queries[int]:
     """A number that changes when another connection writes to the SQLite file."""
     return first_value(_VERSION)
 
 
 @transaction()
-def _asked() -> Steps[set[str]]:
+def _asked() -> Queries[set[str]]:
     """The jobs whose running runs should stop."""
     return {job_id for (job_id,) in (yield Query(_ASKED))}

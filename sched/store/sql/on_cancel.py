@@ -7,7 +7,7 @@ from rota.sched.model.on_cancel import clean_up_for
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, in_portions
 from rota.sched.store.sql.submit import insert_jobs, job_row
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 lazy from rota.sched.model.run import Run
 lazy from rota.sched.store.sql.base import Base
 
@@ -16,7 +16,7 @@ _MAY_BE_DECLARED = sa.select(t.handler.c.name).where(t.handler.c.options.contain
 _WITH_STEPS = sa.select(t.step.c.job_id, t.step.c.scheduled_for).where(t.step.c.job_id.in_(KEYS)).distinct()
 
 
-def add_clean_ups(store: Base, ended: Sequence[Run]) -> Steps[None]:
+def add_clean_ups(store: Base, ended: Sequence[Run]) -> Queries[None]:
     if not (ended and (yield Query(_MAY_BE_DECLARED))):
         return
     rows = yield from store.announced(None)

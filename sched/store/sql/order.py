@@ -8,20 +8,20 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import seconds_between
-from rota.sched.model.order import COUNTED, RETRY_SECONDS, SEARCHED, First, Head, Place
+from rota.sched.model.order import COUNTED, RETRY_SECONDS, SEARCHED, First, Head, LineEntry
 from rota.sched.model.run import Run, expiry
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, insert_missing, locking
 from rota.sched.store.sql.drivers import MYSQL
 from rota.sched.store.sql.pauses import paused_at
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 lazy from rota.sched.store.sql.base import Base
 
 NOTES = 1000
 """The most notes that a scheduler reads at a time."""
 
 _l, _p, _n, _j, _r = t.order_line.c, t.order_place.c, t.order_note.c, t.job.c, t.run.c
-_PLACE = [_p[name] for name in Place._fields]
+_PLACE = [_p[name] for name in LineEntry._fields]
 _PLACES = sa.select(*_PLACE).where(_p.job_id.in_(KEYS))
 _LOCK_LINES = locking(sa.select(_l.order_key, _l.last).where(_l.order_key.in_(KEYS)), t.order_line)
 _LOCK_FREE_LINES = _LOCK_LINES.with_for_update(skip_locked=True)
@@ -90,7 +90,7 @@ def _heads() -> sa.Executable:
 _FIRST_JOBS, _HEADS = _first_jobs(), _heads()
 
 
-def lock_lines(store: Base, added: Mapping[str, int]) -> Steps[dict[str, int]]:
+def lock_lines(store: Base, added: Mapping[str, int]) -> Queries[dict[str, int]]:
     if store.dialect in MYSQL:  # a locking read of a missing row would lock a gap
         yield from insert_missing(t.order_line, [{"order_key": key} for key in sorted(added)])
     known = dict((yield from in_portions(_LOCK_LINES, added)))
@@ -103,7 +103,7 @@ def lock_lines(store: Base, added: Mapping[str, int]) -> Steps[dict[str, int]]:
     return lasts
 
 
-def add_places(store: Base, places: Sequence[Place], *, redriven: bool = False) -> Steps[None]:
+def add_places(store: Base, places: Sequence[LineEntry], *, redriven: bool = False) -> Queries[None]:
     ids = [place.job_id for place in places]
     if redriven:
         yield from in_portions(
@@ -122,17 +122,17 @@ def add_places(store: Base, places: Sequence[Place], *, redriven: bool = False) 
         yield from note_lines({place.order_key for place in places})
 
 
-def places_of(ids: Sequence[str]) -> Steps[list[Place]]:
-    return [Place(*row) for row in (yield from in_portions(_PLACES, ids))]
+def places_of(ids: Sequence[str]) -> Queries[list[LineEntry]]:
+    return [LineEntry(*row) for row in (yield from in_portions(_PLACES, ids))]
 
 
-def revive_places(ids: Sequence[str]) -> Steps[set[str]]:
+def revive_places(ids: Sequence[str]) -> Queries[set[str]]:
     kept = {row.job_id for row in (yield from in_portions(locking(_PLACES, t.order_place), ids))}
     yield from in_portions(sa.update(t.order_place).where(_p.job_id.in_(KEYS)).values(died=False), kept)
     return kept
 
 
-def lock_first_waiter(key: str) -> Steps[int | None]:
+def lock_first_waiter(key: str) -> Queries[int | None]:
     waiters = sa.select(_p.job_id, _p.position).join(t.job, _j.id == _p.job_id).where(_j.needs.is_not(None))
     for job_id, position in (yield Query(waiters.where(_p.order_key == key).order_by(_p.position))):
         if (yield Query(locking(sa.select(_j.id).where(_j.id == job_id, _j.needs.is_not(None)), t.job))):
@@ -140,22 +140,22 @@ def lock_first_waiter(key: str) -> Steps[int | None]:
     return None
 
 
-def after_ends(runs: Sequence[Run]) -> Steps[None]:
+def after_ends(runs: Sequence[Run]) -> Queries[None]:
     """Removes ended runs from their lines. In the Postgres store, the trigger `leave_line` does this work."""
     for dead in (False, True):
         if ids := [run.job_id for run in runs if not run.live and (run.state == "dead") is dead]:
             yield from _leave(ids, dead=dead)
 
 
-def leave_lines(ids: Sequence[str], *, dead: bool) -> Steps[None]:
+def leave_lines(ids: Sequence[str], *, dead: bool) -> Queries[None]:
     if dead:  # the job may have been redriven since the sweep read it
         still = locking(sa.select(_r.job_id).where(_r.job_id.in_(KEYS), _r.state == "dead"), t.run, skip_locked=True)
         ids = [job_id for (job_id,) in (yield from in_portions(still, ids))]
     yield from _leave(ids, dead=dead)
 
 
-def _leave(ids: Sequence[str], *, dead: bool) -> Steps[None]:
-    places = [Place(*row) for row in (yield from in_portions(locking(_PLACES, t.order_place), ids))]
+def _leave(ids: Sequence[str], *, dead: bool) -> Queries[None]:
+    places = [LineEntry(*row) for row in (yield from in_portions(locking(_PLACES, t.order_place), ids))]
     blocking = sa.select(_r.job_id).where(_r.job_id.in_(KEYS), ~_CALLED_OFF)
     blocks = {job_id for (job_id,) in (yield from in_portions(blocking, ids))} if dead else set()
     leaving = {each.job_id: each.order_key for each in places if each.release_on_dead or each.job_id not in blocks}
@@ -165,12 +165,12 @@ def _leave(ids: Sequence[str], *, dead: bool) -> Steps[None]:
     yield from note_lines(set(leaving.values()))
 
 
-def note_lines(keys: Collection[str]) -> Steps[None]:
+def note_lines(keys: Collection[str]) -> Queries[None]:
     if keys:
         yield Query(sa.insert(t.order_note), [{"order_key": key} for key in keys])
 
 
-def give_turns(store: Base, now: str) -> Steps[float]:
+def give_turns(store: Base, now: str) -> Queries[float]:
     """Makes the first job of each noted line due. Returns the seconds after which the scheduler should look for notes again.
 
     MariaDB and MySQL cannot notify a scheduler when such a job ends. So the scheduler checks often just after it has
@@ -210,32 +210,32 @@ def _with_turn(run: Run, at: str) -> Run:
     return run._replace(waits_for=None, ready_at=at, due_at=at, claimed_at=at, expires_at=expiry(at, run.policy))
 
 
-def lines_after(key: str, most: int) -> Steps[list[str]]:
+def lines_after(key: str, most: int) -> Queries[list[str]]:
     rows = yield Query(sa.select(_l.order_key).where(_l.order_key > key).order_by(_l.order_key).limit(most))
     return [each for (each,) in rows]
 
 
-def first_jobs(keys: Collection[str]) -> Steps[list[First]]:
+def first_jobs(keys: Collection[str]) -> Queries[list[First]]:
     rows = yield from in_portions(_FIRST_JOBS, keys)
     return [First(key, last, job_id, state, bool(died)) for key, last, job_id, state, died in rows]
 
 
-def drop_lines(lasts: Mapping[str, int]) -> Steps[None]:
+def drop_lines(lasts: Mapping[str, int]) -> Queries[None]:
     same = [key for key, last in (yield from in_portions(_LOCK_FREE_LINES, lasts)) if last == lasts[key]]
     yield from in_portions(Delete(t.order_line).where(_l.order_key.in_(KEYS)), same)
 
 
-def count_places(key: str, above: int, below: int) -> Steps[tuple[int, int, int]]:
+def count_places(key: str, above: int, below: int) -> Queries[tuple[int, int, int]]:
     between = sa.select(_p.position).where(_p.order_key == key, _p.position > above, _p.position < below)
     lowest = yield Query(between.order_by(_p.position).limit(COUNTED + 1))
     highest = (yield Query(between.order_by(_p.position.desc()).limit(1))) if len(lowest) > COUNTED else lowest
     return (len(lowest), lowest[0][0], highest[-1][0]) if lowest else (0, 0, 0)
 
 
-def dead_places(most: int) -> Steps[list[tuple[Place, int]]]:
+def dead_places(most: int) -> Queries[list[tuple[LineEntry, int]]]:
     dead = sa.select(*_PLACE, _l.last).join(t.order_line, _l.order_key == _p.order_key).where(_p.died == sa.true())
-    return [(Place(*place), last) for *place, last in (yield Query(dead.limit(most)))]
+    return [(LineEntry(*place), last) for *place, last in (yield Query(dead.limit(most)))]
 
 
-def heads() -> Steps[list[Head]]:
+def heads() -> Queries[list[Head]]:
     return [Head(*row) for row in (yield Query(_HEADS))]

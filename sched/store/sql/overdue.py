@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from rota.sched.model.expect import Expected
 from rota.sched.store.common.overdue import Expecting, find_overdue
 from rota.sched.store.sql import tables as t
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 lazy from rota.sched.store.sql.base import Base
 
 EXPECTING = sa.select(t.job.c.id).where(t.job.c.is_schedule, t.job.c.policy.like('%"expect"%'))
@@ -18,19 +18,19 @@ EXPECTING = sa.select(t.job.c.id).where(t.job.c.is_schedule, t.job.c.policy.like
 
 
 @transaction()
-def check_expected(store: Base) -> Steps[list[str]]:
+def check_expected(store: Base) -> Queries[list[str]]:
     """Checks all schedules that have an `expect`. Returns lines for the log."""
     any_ = EXPECTING.union_all(sa.select(t.expected.c.job_id)).limit(1)
     return (yield from find_overdue(store)) if (yield Query(any_)) else []
 
 
-def lock_expected(store: Base) -> Steps[tuple[str, str]]:
+def lock_expected(store: Base) -> Queries[tuple[str, str]]:
     ((kept_at,),) = yield Query(sa.select(t.store.c.kept_at).with_for_update())
     now = yield from store.now()
     return now, kept_at or now
 
 
-def expecting(after: str, now: str) -> Steps[list[Expecting]]:
+def expecting(after: str, now: str) -> Queries[list[Expecting]]:
     known = {job_id: Expected(*rest) for job_id, *rest in (yield Query(sa.select(t.expected)))}
     jobs = {row.id: row for row in (yield Query(sa.select(t.job).where(t.job.c.id.in_(EXPECTING))))}
     r = t.run.c
@@ -43,13 +43,13 @@ def expecting(after: str, now: str) -> Steps[list[Expecting]]:
     return found
 
 
-def write_expected(found: Mapping[str, Expected | None]) -> Steps[None]:
+def write_expected(found: Mapping[str, Expected | None]) -> Queries[None]:
     yield Query(sa.delete(t.expected).where(t.expected.c.job_id.in_(found)))
     if rows := [{"job_id": job_id, **each._asdict()} for job_id, each in found.items() if each]:
         yield Query(sa.insert(t.expected), rows)
 
 
-def add_overdue_events(store: Base, reasons: Mapping[str, str]) -> Steps[None]:
+def add_overdue_events(store: Base, reasons: Mapping[str, str]) -> Queries[None]:
     jobs = yield Query(sa.select(t.job).where(t.job.c.id.in_(reasons)))
     numbers, now = (yield from store.numbers(len(jobs))), (yield from store.now())
     shared = ("scheduled_for", "name", "queue", "handler", "tenant")

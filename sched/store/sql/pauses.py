@@ -8,7 +8,7 @@ from rota.sched.store.pauses import COLUMNS, PauseKind, StoredPause, run_target
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, insert_missing, locking, portions
 from rota.sched.store.sql.drivers import MYSQL
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.store.sql.base import Base
 
@@ -35,23 +35,23 @@ def paused_at(kind: PauseKind, target: Any) -> sa.ScalarSelect[Any]:
     )
 
 
-def read_pauses(kind: PauseKind, targets: Iterable[str]) -> Steps[dict[str, StoredPause]]:
+def read_pauses(kind: PauseKind, targets: Iterable[str]) -> Queries[dict[str, StoredPause]]:
     return {target: StoredPause(*rest) for target, *rest in (yield from in_portions(_READS[kind], targets))}
 
 
-def of_runs(runs: Iterable[RunKey]) -> Steps[dict[RunKey, StoredPause]]:
+def of_runs(runs: Iterable[RunKey]) -> Queries[dict[RunKey, StoredPause]]:
     """The pauses of those runs that have one of their own."""
     keys = {run_target(*key): key for key in runs}
     return {keys[target]: pause for target, pause in (yield from read_pauses("run", keys)).items()}
 
 
-def lock_stored(kind: PauseKind, target: str) -> Steps[StoredPause]:
+def lock_stored(kind: PauseKind, target: str) -> Queries[StoredPause]:
     """Reads the pause of a locked and paused row. With the lock, it also sees past the snapshot of a caller's transaction."""
     rows = yield Query(locking(_READS[kind], t.pause), {"keys": [target]})
     return next((StoredPause(*rest) for _, *rest in rows), StoredPause())
 
 
-def write_pauses(store: Base, kind: PauseKind, pauses: Mapping[str, StoredPause | None]) -> Steps[None]:
+def write_pauses(store: Base, kind: PauseKind, pauses: Mapping[str, StoredPause | None]) -> Queries[None]:
     """Stores pauses by their targets. None deletes a pause, which should exist: MariaDB would lock the gap otherwise."""
     for target, pause in sorted(pauses.items()):
         if pause:
@@ -65,12 +65,12 @@ def write_pauses(store: Base, kind: PauseKind, pauses: Mapping[str, StoredPause 
     yield from delete_pauses(kind, (target for target, pause in pauses.items() if pause is None))
 
 
-def delete_pauses(kind: PauseKind, targets: Iterable[str]) -> Steps[None]:
+def delete_pauses(kind: PauseKind, targets: Iterable[str]) -> Queries[None]:
     for some in portions(targets):
         yield Query(Delete(t.pause).where(_p.kind == kind, _p.target.in_(some)))
 
 
-def forget_ended() -> Steps[None]:
+def forget_ended() -> Queries[None]:
     """Deletes the pauses of jobs and runs that have ended."""
     for kind in ("job", "run"):
         ended = sa.select(_p.target).where(_p.kind == kind, _ENDED)

@@ -21,7 +21,7 @@ from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_ch
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.late_lists import late_now
 from rota.sched.store.common.limits import limits_in_use
-from rota.sched.store.common.limits.find_turns import held_queues
+from rota.sched.store.common.limits.next_starts import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines
 from rota.sched.store.common.overdue import LISTED
 from rota.sched.store.common.search import cursor, read_cursor, result
@@ -36,8 +36,8 @@ from rota.sched.store.sql.order import heads
 from rota.sched.store.sql.overdue import EXPECTING
 from rota.sched.store.sql.redrive import chosen, passes, passing, unindexed
 from rota.sched.store.sql.steps import asks
-from rota.sched.store.status import StatusView, member_state, summary
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.status import StatusView, node_state, summary
+from rota.sched.store.transaction import Queries, Query, transaction
 from rota.sched.store.views import COLUMNS, RECENT, Check, Filter, Page, Row, RowKind, causes
 lazy from rota.sched.store.sql.base import Base
 
@@ -60,7 +60,7 @@ _PAGED = {
 
 
 @transaction(reads=True)
-def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
+def find(store: Base, kind: RowKind, which: Filter) -> Queries[Page]:
     if kind == "day":
         return Page((yield from _days(store)))
     if which.job is not None:
@@ -79,14 +79,14 @@ def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
 
 
 @transaction(reads=True)
-def tenants(kind: RowKind, most: int) -> Steps[list[str]]:
+def tenants(kind: RowKind, most: int) -> Queries[list[str]]:
     tenant = (t.job if kind in {"job", "schedule"} else t.run).c.tenant
     of_kind = [t.run.c.state.in_(_STATES[kind])] if kind in _STATES else [t.job.c.is_schedule] * (kind == "schedule")
     rows = yield Query(sa.select(tenant).distinct().where(tenant.is_not(None), *of_kind).order_by(tenant).limit(most))
     return [each for (each,) in rows]
 
 
-def rows(store: Base, kind: RowKind, which: Filter) -> Steps[list[Row]]:
+def rows(store: Base, kind: RowKind, which: Filter) -> Queries[list[Row]]:
     if which.jobs is None:
         return [*(yield from _listed(store, kind, which)).rows]
     found, ranks = list["Row"](), {job: n for n, job in enumerate(which.jobs)}
@@ -138,7 +138,7 @@ def _by_due_time(c: Any) -> list[Any]:
     return [sa.case((c.next_run_at.is_(None), 1), else_=0), c.next_run_at, c.waits_for.desc()]
 
 
-def _conditions(store: Base, kind: RowKind, which: Filter, c: Any) -> Steps[list[Any]]:
+def _conditions(store: Base, kind: RowKind, which: Filter, c: Any) -> Queries[list[Any]]:
     """The conditions of a filter for the columns `c`. They can select too many rows, so `passing` checks each row again."""
     jobs = kind in {"job", "schedule"}
     where = yield from chosen(c, _time(kind, c), which)
@@ -174,7 +174,7 @@ def _position(c: Any) -> Any:
     return sa.select(t.order_place.c.position).where(t.order_place.c.job_id == c.id).scalar_subquery()
 
 
-def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
+def _listed(store: Base, kind: RowKind, which: Filter) -> Queries[Page]:
     jobs, c = kind in {"job", "schedule"}, _table(kind, which).c
     where, at = (yield from _conditions(store, kind, which, c)), _time(kind, c)
     order = _by_due_time(c) if jobs else [at.desc(), c.scheduled_for.desc()]
@@ -208,7 +208,7 @@ def _sort_key(kind: RowKind, which: Filter, c: Any) -> tuple[str, list[Any]]:
     return "nti", [_by_due_time(c)[0], sa.func.coalesce(c.next_run_at, c.scheduled_for), c.id]
 
 
-def _step(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
+def _step(store: Base, kind: RowKind, which: Filter) -> Queries[Page]:
     """One step of a search. The database applies its conditions to the whole table, and Python tests the next RECENT rows."""
     jobs, c = kind in {"job", "schedule"}, _table(kind, which).c
     where, (forms, keys) = (yield from _conditions(store, kind, which, c)), _sort_key(kind, which, c)
@@ -236,7 +236,7 @@ def _step(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     return result([*zip(cursors, (yield from _completed(kind, rows, now)), strict=True)], which.limit, stop)
 
 
-def _completed(kind: RowKind, rows: Sequence[Any], now: str) -> Steps[list[Row]]:
+def _completed(kind: RowKind, rows: Sequence[Any], now: str) -> Queries[list[Row]]:
     """The rows of a list, with their columns from other tables."""
     paused = {name for (name,) in (yield Query(_PAUSED_QUEUES))}
     late = {row.id: each._asdict() for row, each in (yield from _overdue())} if kind in {"job", "schedule"} else {}
@@ -247,7 +247,7 @@ def _completed(kind: RowKind, rows: Sequence[Any], now: str) -> Steps[list[Row]]
     return [_shown(kind, row, now, more, overdue=late) for row, more in zip(rows, facts, strict=True)]
 
 
-def _timeline(which: Filter) -> Steps[Page]:
+def _timeline(which: Filter) -> Queries[Page]:
     r = t.run.c
     where = yield from chosen(r, r.scheduled_for, which)
     if which.after is not None:
@@ -263,7 +263,7 @@ def _timeline(which: Filter) -> Steps[Page]:
     return Page([_parsed(row._asdict()) for row in found if passes(row, which, "")])
 
 
-def _ended_schedules(which: Filter) -> Steps[Page]:
+def _ended_schedules(which: Filter) -> Queries[Page]:
     c = t.ended_schedule.c
     where = yield from chosen(c, c.ended_at, which)
     if marks := (which.after or "").split():
@@ -274,7 +274,7 @@ def _ended_schedules(which: Filter) -> Steps[Page]:
     return Page([_parsed(row._asdict()) for row in found if passes(row, which, "")], after)
 
 
-def _pauses_of(kind: RowKind, rows: Sequence[Any]) -> Steps[list[StoredPause | None]]:
+def _pauses_of(kind: RowKind, rows: Sequence[Any]) -> Queries[list[StoredPause | None]]:
     """The pause of each listed row. The row of a job can also stand for a run (`_paused_runs`)."""
     if kind in {"job", "schedule"}:
         keys = [RunKey(row.id, row.scheduled_for) if row.paused else None for row in rows]
@@ -290,7 +290,7 @@ def _pause_fields(pause: StoredPause | None) -> Row:
     return {"paused_by": by, "paused_reason": reason, "paused_at": at}
 
 
-def _overdue() -> Steps[list[tuple[Any, Expected]]]:
+def _overdue() -> Queries[list[tuple[Any, Expected]]]:
     """The overdue schedules, with their rows. The one that has been overdue for longest comes first."""
     e, j = t.expected.c, t.job.c
     found = sa.select(j.id, j.name, j.queue, j.paused, e.expect, e.since, e.overdue_at).join(t.job, j.id == e.job_id)
@@ -303,7 +303,7 @@ def _state(c: Any, which: Filter) -> Any:
     return c.state if which.tenant is None else unindexed(c.state)
 
 
-def _days(store: Base) -> Steps[list[Row]]:
+def _days(store: Base) -> Queries[list[Row]]:
     """The days of history up to today. The size of a day is that of its arguments, errors and results."""
     ((keep,),), now, r = (yield Query(sa.select(t.store.c.keep_s))), (yield from store.now()), t.run.c
     day, texts = sa.func.substr(r.ended_at, 1, 10), (r.args, r.errors, r.result)
@@ -320,7 +320,7 @@ def _days(store: Base) -> Steps[list[Row]]:
     return rows
 
 
-def _page(store: Base, day: str, after: str) -> Steps[Page]:
+def _page(store: Base, day: str, after: str) -> Queries[Page]:
     """A page of a day's history, in the order in which runs ended. `after` names the last run of the previous page."""
     order = (t.run.c.ended_at, t.run.c.job_id, t.run.c.scheduled_for)
     if not after and day not in {row["day"] for row in (yield from _days(store))}:
@@ -337,7 +337,7 @@ def _page(store: Base, day: str, after: str) -> Steps[Page]:
 
 
 @transaction(reads=True)
-def trends(store: Base, part: str, seconds: float) -> Steps[tuple[str, list[Mapping[str, Any]]]]:
+def trends(store: Base, part: str, seconds: float) -> Queries[tuple[str, list[Mapping[str, Any]]]]:
     now, m = (yield from store.now()), t.member.c
     lived = sa.or_(m.state == "live", m.ended_at >= shifted(now, -seconds))
     rows = yield Query(sa.select(m.trends).where(m.kind == "worker", lived))
@@ -345,19 +345,19 @@ def trends(store: Base, part: str, seconds: float) -> Steps[tuple[str, list[Mapp
 
 
 @transaction(reads=True)
-def status(store: Base) -> Steps[StatusView]:
+def status(store: Base) -> Queries[StatusView]:
     now, m, j, r = (yield from store.now()), t.member.c, t.job.c, t.run.c
-    members = []
+    nodes = []
     recent = sa.or_(m.state == "live", m.ended_at >= min(now[:10], shifted(now, -3600)))
     rows: list[Any] = yield Query(sa.select(t.member).where(recent).order_by(m.id))
     for row in rows:
         beat_s = round(seconds_between(row.beat_at, now), 3)
         names = ("id", "kind", "host", "pid", "version", "lease_s", "started_at")
         each = {**{name: getattr(row, name) for name in names}, "beat_s": beat_s, "stats": json.loads(row.stats)}
-        each["state"] = member_state(row.state, beat_s, row.lease_s)
-        members.append(each)
-    schedulers = [each for each in members if each["kind"] == "scheduler" and each["state"] == "live"]
-    for each in members:  # every scheduler claims jobs of all partitions
+        each["state"] = node_state(row.state, beat_s, row.lease_s)
+        nodes.append(each)
+    schedulers = [each for each in nodes if each["kind"] == "scheduler" and each["state"] == "live"]
+    for each in nodes:  # every scheduler claims jobs of all partitions
         each["partitions"] = PARTITIONS if each in schedulers else 0
     states = sa.select(r.state, sa.func.count(), sa.func.min(r.begun_at)).where(r.ended_at.is_(None)).group_by(r.state)
     runs = {state: (count, oldest) for state, count, oldest in (yield Query(states))}
@@ -388,7 +388,7 @@ def status(store: Base) -> Steps[StatusView]:
     going = {queue["name"] for queue in queues if not queue["paused"]}
     return summary(
         now=now,
-        members=members,
+        nodes=nodes,
         partitions={"owned": PARTITIONS * bool(schedulers), "unowned": PARTITIONS * (not schedulers)},
         jobs={"scheduled": totals[0], "paused": totals[1] + claimed, "due": totals[2], "estimated": False},
         runs={state: runs.get(state, (0, None))[0] for state in STATES},
@@ -415,7 +415,7 @@ def status(store: Base) -> Steps[StatusView]:
     )
 
 
-def _add_backlogs(queues: list[Row], due_jobs: Mapping[str, int], now: str) -> Steps[None]:
+def _add_backlogs(queues: list[Row], due_jobs: Mapping[str, int], now: str) -> Queries[None]:
     """Adds `backlog`, `held`, `running` and `reached_at` to the rows of queues."""
     r = t.run.c
     due = (
@@ -440,12 +440,12 @@ _READ_ONLY = sa.text(
 )
 
 
-def _is_read_only(store: Base) -> Steps[bool]:
+def _is_read_only(store: Base) -> Queries[bool]:
     return store.dialect in MYSQL and any(row[1] not in {"OFF", "0"} for row in (yield Query(_READ_ONLY)))
 
 
 @transaction()
-def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list[Check]]:
+def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Queries[list[Check]]:
     """Checks schema, history, handler names and numbers."""
     ((version,),) = yield Query(sa.select(t.store.c.version))
     text = f"{store.masked_url}, {store.dialect}, schema {version}"
@@ -463,11 +463,11 @@ def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list
         text += f", without the migrations of version {__version__}: {', '.join(missing)}"
         schema = Check("store", "failed", text, "run `rota migrate`")
     checks = [schema, Check("history", "warning" if late else "ok", text_, "run a scheduler")]
-    checks += [event_check((yield from store.events().steps())), *clash_checks((yield from store.clashes_now()))]
+    checks += [event_check((yield from store.events().queries())), *clash_checks((yield from store.clashes_now()))]
     return [*checks, (yield from _check_numbers(seen, renumber=renumber))]
 
 
-def _check_numbers(seen: int, *, renumber: bool) -> Steps[Check]:
+def _check_numbers(seen: int, *, renumber: bool) -> Queries[Check]:
     """Checks whether the counter that numbers messages and attempts has gone back, as after a restore from a backup.
 
     `renumber` moves the counter ahead. `seen` is the highest number that the caller has found elsewhere.
@@ -478,7 +478,7 @@ def _check_numbers(seen: int, *, renumber: bool) -> Steps[Check]:
         (mark, json.loads(stats).get("highest", 0)) for mark, stats in (yield Query(sa.select(m.watermark, m.stats)))
     ]
     highest = max([seen, dispatch or 0, fence or 0, *(number for pair in figures for number in pair)])
-    ((last,),) = yield Query(sa.select(t.number.c.last))  # read last, because members take numbers meanwhile
+    ((last,),) = yield Query(sa.select(t.number.c.last))  # read last, because nodes take numbers meanwhile
     if renumber:
         last = max(last, highest) + NUMBER_MARGIN
         yield Query(sa.update(t.number).values(last=last))

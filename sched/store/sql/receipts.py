@@ -11,7 +11,7 @@ from rota.sched.model.job import KEY_SECONDS
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, insert_missing, locking, portions
 from rota.sched.store.sql.drivers import MYSQL
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.store.sql.base import Base
 
@@ -25,12 +25,12 @@ def tick_of(request: str) -> str | None:
     return request[1:-_VALUE] if request.startswith("@") else None
 
 
-def read_receipt(run: RunKey, key: str) -> Steps[str | None]:
+def read_receipt(run: RunKey, key: str) -> Queries[str | None]:
     rows = yield Query(_READ, {"keys": [t.key_id(key, f"run {run}")]})
     return rows[0].request[-_VALUE:].lstrip() if rows else None
 
 
-def keep_receipts(store: Base, run: RunKey, values: Mapping[str, str], *, replace: bool) -> Steps[dict[str, str]]:
+def keep_receipts(store: Base, run: RunKey, values: Mapping[str, str], *, replace: bool) -> Queries[dict[str, str]]:
     keys = {t.key_id(key, f"run {run}"): key for key in values}
     if store.dialect in MYSQL:
         yield from insert_missing(t.key, [{"id": each} for each in sorted(keys)])

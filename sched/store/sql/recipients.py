@@ -7,7 +7,7 @@ from rota.sched.base.durations import shifted
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions
 from rota.sched.store.sql.events import publishes
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 from rota.sched.store.values import Recipient
 lazy from rota.sched.store.sql.base import Base
 
@@ -16,7 +16,7 @@ _WAKE = sa.update(t.recipient).where(_r.job_id.in_(KEYS)).values(due_at="1970-01
 
 
 @transaction()
-def keep_recipients(store: Base, kept: Sequence[Recipient], forgotten: Sequence[str] = ()) -> Steps[None]:
+def keep_recipients(store: Base, kept: Sequence[Recipient], forgotten: Sequence[str] = ()) -> Queries[None]:
     yield from in_portions(Delete(t.recipient).where(_r.id.in_(KEYS)), [*(each.id for each in kept), *forgotten])
     if kept:
         now = yield from store.now()
@@ -24,8 +24,8 @@ def keep_recipients(store: Base, kept: Sequence[Recipient], forgotten: Sequence[
 
 
 @transaction()
-def due_recipients(store: Base, member: int, most: int) -> Steps[list[Recipient]]:
-    if not (yield from publishes(member)):
+def due_recipients(store: Base, node: int, most: int) -> Queries[list[Recipient]]:
+    if not (yield from publishes(node)):
         return []
     ends = dict((yield Query(sa.select(t.job_end.c.id, t.job_end.c.job_id))))
     yield from in_portions(_WAKE, {*ends.values()})

@@ -28,7 +28,7 @@ from rota.sched.store.sql.handlers import served
 from rota.sched.store.sql.large_args import args_of, brief, check_packet
 from rota.sched.store.sql.steps import awaiting, may_await, steps_of
 from rota.sched.store.sql.submit import insert_jobs, job_row
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.store.sql.base import Base
 
@@ -36,7 +36,7 @@ _RESPELLED = re.compile(r"[\[{]|-?\d+\.\d+$")
 """Matches the text of a list, an object or a float. The stored JSON may spell such a value in another way."""
 
 
-def react(store: Base, dead: Sequence[Run]) -> Steps[None]:
+def react(store: Base, dead: Sequence[Run]) -> Queries[None]:
     rows = yield from store.announced(None)
     for run in dead:
         job_id, named, tick = (run.reported_death or "").partition("@")
@@ -47,12 +47,12 @@ def react(store: Base, dead: Sequence[Run]) -> Steps[None]:
 
 
 @transaction()
-def redrive(store: Base, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
+def redrive(store: Base, which: DeadFilter, how: Redrive) -> Queries[DeadResult]:
     now = yield from store.now()
     start = max(now, rfc3339(which.ready_from) if which.ready_from else now)
     spacing = 1 / how.per_second if how.per_second else 0.0
 
-    def write(keys: Sequence[RunKey]) -> Steps[dict[RunKey, datetime]]:
+    def write(keys: Sequence[RunKey]) -> Queries[dict[RunKey, datetime]]:
         again = []
         for n, run in enumerate((yield from _locked(store, keys))):
             steps = (yield from steps_of(run.key)) if expiry(now, run.policy) else []
@@ -67,10 +67,10 @@ def redrive(store: Base, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
 
 
 @transaction()
-def discard(store: Base, which: DeadFilter, why: str) -> Steps[DeadResult]:
+def discard(store: Base, which: DeadFilter, why: str) -> Queries[DeadResult]:
     now = yield from store.now()
 
-    def write(keys: Sequence[RunKey]) -> Steps[dict[RunKey, datetime]]:
+    def write(keys: Sequence[RunKey]) -> Queries[dict[RunKey, datetime]]:
         gone = [run.discarded(why, now) for run in (yield from _locked(store, keys))]
         yield from store.write(gone)
         return {run.key: datetime.fromisoformat(now) for run in gone}
@@ -78,7 +78,7 @@ def discard(store: Base, which: DeadFilter, why: str) -> Steps[DeadResult]:
     return (yield from dead.discard(store, which, write))
 
 
-def _locked(store: Base, keys: Sequence[RunKey], *, whole: bool = True) -> Steps[list[Run]]:
+def _locked(store: Base, keys: Sequence[RunKey], *, whole: bool = True) -> Queries[list[Run]]:
     """Locks these runs, and returns those that are still dead, in the order of `keys`."""
     runs = yield from store.runs_of(keys, whole=whole)
     return [runs[key] for key in keys if key in runs and runs[key].state == "dead"]
@@ -87,29 +87,29 @@ def _locked(store: Base, keys: Sequence[RunKey], *, whole: bool = True) -> Steps
 # The statements for `dead.redrive` and `dead.discard`.
 
 
-def count_dead(store: Base, which: DeadFilter) -> Steps[tuple[datetime, int]]:
+def count_dead(store: Base, which: DeadFilter) -> Queries[tuple[datetime, int]]:
     columns = [t.run.c[name] for name in INHERITED]  # rights depend on them
     return (yield from store.clock()), len((yield from _matching(which, columns)))
 
 
-def next_dead(which: DeadFilter) -> Steps[list[DeadRow]]:
+def next_dead(which: DeadFilter) -> Queries[list[DeadRow]]:
     rows = yield from _matching(which, t.RUN, which.portion)
     return (yield from _dead_rows([Run(*row) for row in rows], which))
 
 
-def named_dead(store: Base, keys: Sequence[RunKey], which: DeadFilter) -> Steps[list[DeadRow]]:
+def named_dead(store: Base, keys: Sequence[RunKey], which: DeadFilter) -> Queries[list[DeadRow]]:
     runs, rights = (yield from _locked(store, keys, whole=False)), (yield from all_rights())
     mine = [run for run in runs if covered(rights, which.sender, run)]
     rows = yield from _dead_rows(mine, which)
     return sorted(rows, key=lambda row: (row.died_at, row.job_id, row.scheduled_for))
 
 
-def place_of(store: Base, key: RunKey) -> Steps[str | None]:
+def place_of(store: Base, key: RunKey) -> Queries[str | None]:
     run = (yield from store.runs_of([key])).get(key)
     return None if run is None else run.state
 
 
-def _matching(which: DeadFilter, columns: Sequence[Any], limit: int | None = None) -> Steps[list[Any]]:
+def _matching(which: DeadFilter, columns: Sequence[Any], limit: int | None = None) -> Queries[list[Any]]:
     """The dead runs that a filter selects, by time of death."""
     r, sender = t.run.c, which.sender
     order = (r.ended_at, r.job_id, r.scheduled_for)
@@ -122,7 +122,7 @@ def _matching(which: DeadFilter, columns: Sequence[Any], limit: int | None = Non
     return [row for row in rows if covered(rights, sender, row)][:limit]
 
 
-def chosen(columns: Any, at: Any, which: Selection) -> Steps[list[Any]]:
+def chosen(columns: Any, at: Any, which: Selection) -> Queries[list[Any]]:
     """SQL conditions for a filter, with `at` as the time column.
 
     They can select too many rows, so `passing` checks each row again.
@@ -153,7 +153,7 @@ def unindexed(column: Any) -> Any:
     return sa.func.coalesce(column, "")
 
 
-def passing(rows: Sequence[Any], which: Selection, *, job: bool = False, now: str = "") -> Steps[list[Any]]:
+def passing(rows: Sequence[Any], which: Selection, *, job: bool = False, now: str = "") -> Queries[list[Any]]:
     """The rows that `passes` and `awaiting` accept. Live runs need `now`.
 
     It reads large arguments one row at a time, and only for a filter that needs them.
@@ -165,7 +165,7 @@ def passing(rows: Sequence[Any], which: Selection, *, job: bool = False, now: st
     return found if which.search is None else (yield from _with_text(found, which.search, job=job))
 
 
-def _with_text(rows: Sequence[Any], text: str, *, job: bool) -> Steps[list[Any]]:
+def _with_text(rows: Sequence[Any], text: str, *, job: bool) -> Queries[list[Any]]:
     """The rows that match the filter `search`."""
     names: dict[str, str] = {}
     for key, name in () if job else ((t.job.c.id, t.job.c.name), (t.ended_schedule.c.job_id, t.ended_schedule.c.name)):
@@ -194,7 +194,7 @@ def passes(row: Any, which: Selection, args: str) -> bool:
     )
 
 
-def _dead_rows(runs: Sequence[Run], which: DeadFilter) -> Steps[list[DeadRow]]:
+def _dead_rows(runs: Sequence[Run], which: DeadFilter) -> Queries[list[DeadRow]]:
     matching = {run.key for run in (yield from passing(runs, which))}
     c = t.run_checkpoint.c
     keys = sa.select(c.job_id, c.scheduled_for).where(c.job_id.in_(KEYS))

@@ -23,7 +23,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.store.sql.store import SqlStore
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, async_scoped_session
 from sqlalchemy.orm import Session, SessionTransaction, scoped_session
-lazy from rota.sched.store.transaction import Steps, Transaction
+lazy from rota.sched.store.transaction import Queries, Transaction
 
 _BLOCKING = (sa.Connection, Session, scoped_session, sa.Engine, sqlite3.Connection)
 _AWAITED = (AsyncConnection, AsyncSession, async_scoped_session, AsyncEngine)
@@ -124,13 +124,13 @@ class SandboxStore(SqlStore):
     def run_together[T](self, txns: Sequence[Transaction[T]]) -> T:
         """Runs transactions as one, with the options of the last. Returns the result of the last."""
 
-        def steps() -> Steps[T]:
+        def queries() -> Queries[T]:
             for txn in txns[:-1]:
-                yield from txn.steps()
-            return (yield from txns[-1].steps())
+                yield from txn.queries()
+            return (yield from txns[-1].queries())
 
-        with closing(self.link("test")) as link:
-            return link.run(replace(txns[-1].with_steps(steps), reads=False))
+        with closing(self.connection("test")) as connection:
+            return connection.run(replace(txns[-1].with_queries(queries), reads=False))
 
     def close(self) -> None:
         """Closes the store, and drops the requests of transactions that are still open."""
@@ -146,7 +146,7 @@ def _is(value: object, *kinds: type) -> bool:
 
 
 def _is_none(value: object) -> bool:
-    """Whether a value is surely no connection, nor a stand-in for one."""
+    """Whether a value is certainly no connection, nor a stand-in for one."""
     return type(value).__module__ == "builtins" or type(value).__name__.endswith("Pool")
 
 

@@ -12,7 +12,7 @@ from rota.sched.store.common.debounce import Unbegun
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, locking, portions
 from rota.sched.store.sql.on_conflict import guard_of, key_of
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 lazy from rota.sched.model.run import Run
 lazy from rota.sched.store.sql.base import Base
 
@@ -20,7 +20,7 @@ _g, _k, _j, _r = t.signal.c, t.key.c, t.job.c, t.run.c
 _UNREAD = (_g.follows == sa.true(), _g.taken_by.is_(None))
 
 
-def read_key(store: Base, job: NewJob) -> Steps[tuple[str, str] | None]:
+def read_key(store: Base, job: NewJob) -> Queries[tuple[str, str] | None]:
     rows = yield Query(locking(sa.select(_k.job_id, _k.request, _k.until).where(_k.id == key_of(job)), t.key))
     return (
         (rows[0].job_id, rows[0].request)
@@ -29,19 +29,19 @@ def read_key(store: Base, job: NewJob) -> Steps[tuple[str, str] | None]:
     )
 
 
-def write_key(store: Base, job: NewJob) -> Steps[None]:
+def write_key(store: Base, job: NewJob) -> Queries[None]:
     yield Query(Delete(t.key).where(_k.id == key_of(job)))
     until = shifted((yield from store.now()), KEY_SECONDS)
     yield Query(sa.insert(t.key), [{"id": key_of(job), "job_id": job.id, "request": job.request, "until": until}])
 
 
-def key_is_locked(job: NewJob) -> Steps[bool]:
+def key_is_locked(job: NewJob) -> Queries[bool]:
     row = sa.select(_k.id).where(_k.id.in_([guard_of(job), key_of(job)]))
     there = yield Query(row)
     return bool(there) and len((yield Query(locking(row, t.key, skip_locked=True)))) < len(there)
 
 
-def unread_signals(job_id: str) -> Steps[Unread | None]:
+def unread_signals(job_id: str) -> Queries[Unread | None]:
     own = sa.select(_g.signal_name, _g.start, _g.sent_at).where(_g.job_id == job_id).limit(1)
     for row in (yield Query(own.where(*_UNREAD).order_by(_g.sent_at.desc()))):
         ignored = (yield Query(own.where(*_UNREAD, _g.founder))) and not (
@@ -51,7 +51,7 @@ def unread_signals(job_id: str) -> Steps[Unread | None]:
     return None
 
 
-def has_taken_signals(store: Base, job_id: str) -> Steps[bool]:
+def has_taken_signals(store: Base, job_id: str) -> Queries[bool]:
     own = sa.select(_g.taken_by).where(_g.job_id == job_id, _g.start.is_not(None))
     if not (yield Query(own.limit(1))):
         return False
@@ -61,7 +61,7 @@ def has_taken_signals(store: Base, job_id: str) -> Steps[bool]:
 
 def pass_signals(
     store: Base, job_id: str, successor: str | None, *, after: str = "", founders: bool = False
-) -> Steps[None]:
+) -> Queries[None]:
     yield from store.lock_runs(job=job_id)  # a replaced job may be taking one
     unread = sa.update(t.signal).where(_g.job_id == job_id, *_UNREAD)
     if successor:
@@ -72,18 +72,18 @@ def pass_signals(
     yield Query(unread.values(follows=False))
 
 
-def wake_run(store: Base, job_id: str) -> Steps[None]:
+def wake_run(store: Base, job_id: str) -> Queries[None]:
     runs, now = (yield from store.lock_runs(job=job_id)), (yield from store.now())
     yield from store.write(run.sleeping_until(now) for run in runs if run.sleeps_past(now))
 
 
-def revive_signals(ids: Sequence[str]) -> Steps[None]:
+def revive_signals(ids: Sequence[str]) -> Queries[None]:
     stayed = sa.select(_g.job_id).where(_g.job_id.in_(KEYS), _g.start.is_not(None), _g.taken_by.is_(None)).distinct()
     for some in portions(job_id for (job_id,) in (yield from in_portions(stayed, ids))):
         yield Query(sa.update(t.signal).where(_g.job_id.in_(some), _g.start.is_not(None)).values(follows=True))
 
 
-def signalled_jobs(store: Base, after: str | None, most: int) -> Steps[list[tuple[str, str, int]]]:
+def signalled_jobs(store: Base, after: str | None, most: int) -> Queries[list[tuple[str, str, int]]]:
     g = sa.select(_g.job_id).where(*_UNREAD, _g.job_id > (after or "")).order_by(_g.job_id).limit(most).subquery()
     now = yield from store.now()
     busy = _r.state.in_(states_that(takes_slot)) | (_r.retry_at <= now)
@@ -95,7 +95,7 @@ def signalled_jobs(store: Base, after: str | None, most: int) -> Steps[list[tupl
     return (yield Query(sa.select(g.c.job_id, state, sa.func.count()).group_by(g.c.job_id).order_by(g.c.job_id)))
 
 
-def lock_unbegun(store: Base, job_id: str) -> Steps[Unbegun | None]:
+def lock_unbegun(store: Base, job_id: str) -> Queries[Unbegun | None]:
     return unbegun((yield from store.lock_runs(job=job_id)))
 
 
@@ -108,7 +108,7 @@ def unbegun(runs: Iterable[Run]) -> Unbegun | None:
     return None
 
 
-def rewrite(job_id: str, at: str | None, args: str, policy: str | None) -> Steps[None]:
+def rewrite(job_id: str, at: str | None, args: str, policy: str | None) -> Queries[None]:
     row = (
         sa.update(t.job).where(_j.id == job_id)
         if at is None

@@ -25,7 +25,7 @@ from rota.sched.model.steps import (
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, MOST_KEYS, in_portions
 from rota.sched.store.sql.on_conflict import replacements
-from rota.sched.store.transaction import Query, Steps, first_value, transaction
+from rota.sched.store.transaction import Queries, Query, first_value, transaction
 from rota.sched.store.views import SIGNAL_COLUMNS, STEP_COLUMNS, Row
 lazy from rota.sched.model.attempts import End
 lazy from rota.sched.model.run import Run
@@ -50,7 +50,7 @@ def _sent_to(key: RunKey) -> tuple[sa.ColumnElement[bool], ...]:
     return _g.job_id == key.job_id, sa.func.coalesce(_g.scheduled_for, key.scheduled_for) == key.scheduled_for
 
 
-def _oldest(key: RunKey, most: Mapping[str, int]) -> Steps[list[Any]]:
+def _oldest(key: RunKey, most: Mapping[str, int]) -> Queries[list[Any]]:
     """The rows of `first_signals`. The index has their order only within one name."""
     unread = sa.select(_g.sent_at, _g.signal_key, _g.signal_name).where(*_sent_to(key), _g.taken_by.is_(None))
     if len(most) > 1:  # usually there are few, and one statement finds them all
@@ -68,12 +68,12 @@ def _step(row: Any) -> Step:
     return step._replace(signals=row.signals and json.loads(row.signals))
 
 
-def add_waits(key: RunKey, steps: Sequence[Step]) -> Steps[None]:
+def add_waits(key: RunKey, steps: Sequence[Step]) -> Queries[None]:
     own = ({**step._asdict(), "signals": t.json_text(step.signals), "checked_at": step.begun_at} for step in steps)
     yield Query(sa.insert(t.step), [key._asdict() | each for each in own])
 
 
-def keep_step(end: End, now: str) -> Steps[bool]:
+def keep_step(end: End, now: str) -> Queries[bool]:
     """Stores the step of a locked run. Returns False if it is already there."""
     if (yield from steps_of(end.key, str(end.reason))):
         return False
@@ -82,7 +82,7 @@ def keep_step(end: End, now: str) -> Steps[bool]:
     return True
 
 
-def fallen_asleep(run: Run, end: End, now: str) -> Steps[Run]:
+def fallen_asleep(run: Run, end: End, now: str) -> Queries[Run]:
     """Returns a locked run, whose attempt has just ended, as sleeping until the first of its waits ends."""
     times, names = [shifted(now, end.seconds)] if end.seconds else [], json.loads(str(end.sleeps))
     endless = False
@@ -99,12 +99,12 @@ def fallen_asleep(run: Run, end: End, now: str) -> Steps[Run]:
     return run.sleeping_until(max(now, min(times)) if times else None if endless else now)
 
 
-def steps_of(key: RunKey, name: str | None = None) -> Steps[list[Step]]:
+def steps_of(key: RunKey, name: str | None = None) -> Queries[list[Step]]:
     named = [] if name is None else [_s.step_name == name]
     return list(map(_step, (yield Query(sa.select(t.step).where(t.of_run(t.step, key), *named)))))
 
 
-def requests_of(runs: Sequence[RunKey]) -> Steps[list[tuple[Any, ...]]]:
+def requests_of(runs: Sequence[RunKey]) -> Queries[list[tuple[Any, ...]]]:
     mine = (_g.job_id == _s.job_id) & (sa.func.coalesce(_g.scheduled_for, _s.scheduled_for) == _s.scheduled_for)
     in_time = _s.until.is_(None) | (_g.sent_at <= _s.until)
     unread = _g.taken_by.is_(None) & (_g.signal_name == _s.step_name) & in_time & _s.ended_at.is_(None)
@@ -124,19 +124,19 @@ def asks(columns: Any) -> sa.ColumnElement[bool]:
     return sa.exists().where(t.of_run(t.step, columns), _s.ended_at.is_(None), *_HAS_REQUEST)
 
 
-def newer_workers(key: RunKey) -> Steps[list[Mapping[str, Any]]]:
+def newer_workers(key: RunKey) -> Queries[list[Mapping[str, Any]]]:
     m, owner = t.member.c, sa.select(t.run.c.owner).where(t.of_run(t.run, key)).scalar_subquery()
     latest = sa.select(sa.func.max(_s.begun_at)).where(t.of_run(t.step, key)).scalar_subquery()
     newer = sa.select(m.stats).where(m.kind == "worker", m.state == "live", m.id > owner, m.started_at <= latest)
     return [json.loads(stats) for (stats,) in (yield Query(newer))]
 
 
-def lock_attempt(store: Base, key: RunKey, fence: int) -> Steps[str | None]:
+def lock_attempt(store: Base, key: RunKey, fence: int) -> Queries[str | None]:
     run = (yield from store.runs_of([key], whole=False)).get(key)
     return (yield from store.now()) if run and run.state == "running" and run.fence == fence else None
 
 
-def write_wait(key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
+def write_wait(key: RunKey, step: Step, *, renews: bool) -> Queries[None]:
     if step.ended_at and not step.is_timer:
         due = step.ended_at if renews else t.run.c.due_at
         yield Query(
@@ -146,11 +146,11 @@ def write_wait(key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
     yield from add_waits(key, [step])
 
 
-def calls_of(parents: Sequence[str]) -> Steps[list[ChildCall]]:
+def calls_of(parents: Sequence[str]) -> Queries[list[ChildCall]]:
     return _calls((yield from in_portions(_CALLS.where(_s.job_id.in_(KEYS)), parents)))
 
 
-def callers(ids: Sequence[str]) -> Steps[list[ChildCall]]:
+def callers(ids: Sequence[str]) -> Queries[list[ChildCall]]:
     return _calls((yield from in_portions(_CALLS.where(_s.call_id.in_(KEYS)), ids)))
 
 
@@ -158,25 +158,25 @@ def _calls(rows: Sequence[Any]) -> list[ChildCall]:
     return [ChildCall(call_id, RunKey(job_id, at), name, ended is None) for call_id, job_id, at, name, ended in rows]
 
 
-def wake_callers(store: Base, ids: Sequence[str]) -> Steps[None]:
+def wake_callers(store: Base, ids: Sequence[str]) -> Queries[None]:
     if rows := (yield from in_portions(_CALLS_THAT_ARE_OVER.where(_s.call_id.in_(KEYS)), ids)):
         (runs, _), now = (yield from store.free_runs_of({call.run for call in _calls(rows)})), (yield from store.now())
         yield from store.write(run.sleeping_until(now) for run in runs.values() if run.sleeps_past(now))
 
 
-def clear_expiry(key: RunKey) -> Steps[None]:
+def clear_expiry(key: RunKey) -> Queries[None]:
     yield Query(sa.update(t.run).where(t.of_run(t.run, key)).values(expires_at=None))
 
 
-def first_signals(key: RunKey, most: Mapping[str, int]) -> Steps[list[tuple[str, str]]]:
+def first_signals(key: RunKey, most: Mapping[str, int]) -> Queries[list[tuple[str, str]]]:
     return [(row.signal_name, row.sent_at) for row in (yield from _oldest(key, most))]
 
 
-def has_signals(key: RunKey) -> Steps[bool]:
+def has_signals(key: RunKey) -> Queries[bool]:
     return bool((yield Query(sa.select(_g.job_id).where(*_sent_to(key)).limit(1))))
 
 
-def move_signals(key: RunKey, successor: str) -> Steps[None]:
+def move_signals(key: RunKey, successor: str) -> Queries[None]:
     known = [each for (each,) in (yield Query(sa.select(_g.signal_key).where(_g.job_id == successor)))]
     taken = sa.select(t.signal).where(*_sent_to(key), _g.taken_by.is_not(None), _g.signal_key.not_in(known))
     if rows := (yield Query(taken.order_by(_g.sent_at.desc()).limit(KEPT_KEYS))):
@@ -186,7 +186,7 @@ def move_signals(key: RunKey, successor: str) -> Steps[None]:
     yield Query(unread.values(job_id=successor, scheduled_for=None))
 
 
-def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
+def take_signal(key: RunKey, wait: Step) -> Queries[tuple[str, str] | None]:
     rows = yield from _oldest(key, dict.fromkeys(wait.signals or (), 1))
     if not rows or (wait.until and rows[0].sent_at > wait.until):
         return None
@@ -195,7 +195,7 @@ def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
     return rows[0].signal_name, (yield from first_value(sa.select(_g.value).where(*own)))
 
 
-def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdict]:
+def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) -> Queries[Verdict]:
     """Stores a signal, and wakes a sleeping run that waits for it.
 
     It mirrors the SQL functions `rota.store_signal` and `rota.wake_for_signal` of the Postgres store.
@@ -238,7 +238,7 @@ def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) ->
     return "sent"
 
 
-def _latest(table: sa.Table, names: str, large: str, where: Any, *order: Any, skip: int) -> Steps[list[Row]]:
+def _latest(table: sa.Table, names: str, large: str, where: Any, *order: Any, skip: int) -> Queries[list[Row]]:
     size = sa.func.length(table.c[large])
     special = {large: sa.case((size <= SHOWN_BYTES, table.c[large])), "bytes": size, "key": _g.signal_key}
     columns = (special[name] if name in special else table.c[name] for name in names.split())
@@ -247,7 +247,7 @@ def _latest(table: sa.Table, names: str, large: str, where: Any, *order: Any, sk
     return [dict(zip(names.split(), row, strict=True)) for row in reversed(rows)]
 
 
-def latest_steps(job_id: str, ticks: Sequence[str], skip: int = 0) -> Steps[tuple[list[Row], list[Row]]]:
+def latest_steps(job_id: str, ticks: Sequence[str], skip: int = 0) -> Queries[tuple[list[Row], list[Row]]]:
     mine = (_s.job_id == job_id) & _s.scheduled_for.in_(ticks)
     order = _s.ended_at.is_(None), _s.scheduled_for, _s.number, _s.step_name
     steps = yield from _latest(t.step, STEP_COLUMNS, "result", mine, *order, skip=skip)
@@ -256,7 +256,7 @@ def latest_steps(job_id: str, ticks: Sequence[str], skip: int = 0) -> Steps[tupl
     return [step | {"signals": step["signals"] and json.loads(step["signals"])} for step in steps], signals
 
 
-def forget_steps(key: RunKey, names: Sequence[str], *, give_back: bool) -> Steps[None]:
+def forget_steps(key: RunKey, names: Sequence[str], *, give_back: bool) -> Queries[None]:
     for start in range(0, len(names), MOST_KEYS):
         some = names[start : start + MOST_KEYS]
         taken = *_sent_to(key), _g.taken_by.in_(some)
@@ -272,7 +272,7 @@ def may_await(columns: Any, name: str) -> sa.ColumnElement[bool]:
     return sa.exists().where(t.of_run(t.step, columns), _s.ended_at.is_(None), named)
 
 
-def awaiting(runs: Sequence[Any], name: str, now: str) -> Steps[list[Any]]:
+def awaiting(runs: Sequence[Any], name: str, now: str) -> Queries[list[Any]]:
     """The runs with a wait that this signal would end, after their unread signals have ended others."""
     ids, found = sorted({run.job_id for run in runs}), []
     waits, unread = defaultdict[RunKey, list[Any]](list), defaultdict[str, list[Any]](list)
@@ -290,7 +290,7 @@ def awaiting(runs: Sequence[Any], name: str, now: str) -> Steps[list[Any]]:
 
 
 @transaction()
-def forget(store: Base, keep: float) -> Steps[bool]:
+def forget(store: Base, keep: float) -> Queries[bool]:
     """Deletes the steps and signals of a batch of jobs whose history is gone. Returns whether more may be left."""
     before, r, more = shifted((yield from store.now()), -min(keep, 1e10)), t.run.c, False
     for table in (t.step, t.signal):

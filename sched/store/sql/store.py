@@ -1,4 +1,4 @@
-"""SqlStore: the parts of the SQL store, with its links, engines and schema."""
+"""SqlStore: the parts of the SQL store, with its connections, engines and schema."""
 
 import math
 from collections.abc import Callable, Iterator, Sequence
@@ -19,10 +19,17 @@ from rota.sched.store.sql import (
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.borrowed import run_on, run_on_async
+from rota.sched.store.sql.connection import (
+    READS,
+    AsyncSqlConnection,
+    SqlConnection,
+    drive,
+    limit_connecting,
+    note_writers,
+)
 from rota.sched.store.sql.drivers import MYSQL, Address
 from rota.sched.store.sql.errors import is_contention, is_outage, translate, translated
-from rota.sched.store.sql.forbid_commit import free_lock, seal
-from rota.sched.store.sql.link import READS, AsyncLink, Link, drive, limit_connecting, note_writers
+from rota.sched.store.sql.forbid_commit import forbid_commit, free_lock
 from rota.sched.store.sql.migrate import creation_sql, upgrade
 from rota.sched.store.sql.mysql_session import leave_read_only, use_own_settings
 from rota.sched.store.sql.mysql_watch import ProcessList, watch
@@ -53,8 +60,8 @@ lazy from rota.sched.store.sql import (
     housekeeping,
     limits,
     mailboxes,
-    members,
     needs,
+    nodes,
     notifications,
     on_cancel,
     on_conflict,
@@ -97,8 +104,8 @@ class SqlStore(Base):
         return self._with_watchdog(self._unpooled(), "migrate")
 
     @cached_property
-    def _link_engine(self) -> sa.Engine:
-        return self._with_watchdog(self._engine_with_deadline(), "link")
+    def _own_engine(self) -> sa.Engine:
+        return self._with_watchdog(self._engine_with_deadline(), "connection")
 
     @cached_property
     def _process_list(self) -> ProcessList:
@@ -121,12 +128,12 @@ class SqlStore(Base):
         watch(engine, purpose, self._process_list)
         return engine
 
-    def link(self, purpose: str, seconds: float = PATIENCE) -> Link:
+    def connection(self, purpose: str, seconds: float = PATIENCE) -> SqlConnection:
         del purpose
-        return Link(self._link_engine, seconds)
+        return SqlConnection(self._own_engine, seconds)
 
-    def async_link(self, purpose: str, seconds: float = PATIENCE) -> AsyncLink:
-        return AsyncLink(self.link(purpose, seconds))
+    def async_connection(self, purpose: str, seconds: float = PATIENCE) -> AsyncSqlConnection:
+        return AsyncSqlConnection(self.connection(purpose, seconds))
 
     def engine(self, purpose: str, size: int) -> sa.Engine:
         engine = self._with_watchdog(self._prepared(self._create(sa.create_engine, self._pool(size))), purpose)
@@ -190,7 +197,7 @@ class SqlStore(Base):
 
     # Transactions of handlers and callers.
 
-    seal = staticmethod(seal)
+    forbid_commit = staticmethod(forbid_commit)
     is_contention = staticmethod(is_contention)
 
     def run_on[T](self, connection: object, txn: Transaction[T]) -> T:
@@ -204,11 +211,13 @@ class SqlStore(Base):
         txn = self.change(target, change)
         if self.dialect not in MYSQL:
             return txn
-        return txn.with_steps(lambda: carry_out(gap_locks.latest(self), target, change))
+        return txn.with_queries(lambda: carry_out(gap_locks.latest(self), target, change))
 
     def borrowed_limits(self, change: LimitChange) -> Transaction[list[Row]]:
         txn = self.limits(change)
-        return txn.with_steps(lambda: carry_out_limit(gap_locks.latest(self), change)) if self.dialect in MYSQL else txn
+        return (
+            txn.with_queries(lambda: carry_out_limit(gap_locks.latest(self), change)) if self.dialect in MYSQL else txn
+        )
 
     @staticmethod
     def between_runs(connection: sa.Connection) -> list[Write]:
@@ -222,7 +231,7 @@ class SqlStore(Base):
 
     @staticmethod
     def drive[T](connection: sa.Connection, txn: Transaction[T]) -> T:
-        return drive(connection, txn.steps())
+        return drive(connection, txn.queries())
 
     async def adrive[T](self, connection: AsyncConnection, txn: Transaction[T]) -> T:
         return await connection.run_sync(self.drive, txn)
@@ -325,12 +334,12 @@ class SqlStore(Base):
     status = method(lambda: reading.status)
     checkup = method(lambda: reading.checkup)
 
-    join = method(lambda: members.join)
-    live_members = static(lambda: members.live_members)
-    figures = static(lambda: members.figures)
-    beat = method(lambda: members.beat)
-    leave = method(lambda: members.leave)
-    identity = static(lambda: members.identity)
+    join = method(lambda: nodes.join)
+    live_nodes = static(lambda: nodes.live_nodes)
+    figures = static(lambda: nodes.figures)
+    beat = method(lambda: nodes.beat)
+    leave = method(lambda: nodes.leave)
+    identity = static(lambda: nodes.identity)
 
     with_edges = static(lambda: needs.with_edges)
     unfit = static(lambda: needs.unfit)
@@ -459,8 +468,8 @@ class SqlStore(Base):
     keep_mailbox = method(lambda: mailboxes.keep_mailbox)
     drop_mailbox = static(lambda: mailboxes.drop_mailbox)
     post = method(lambda: mailboxes.post)
-    take_letters = method(lambda: mailboxes.take_letters)
-    count_letters = method(lambda: mailboxes.count_letters)
+    take_messages = method(lambda: mailboxes.take_messages)
+    count_messages = method(lambda: mailboxes.count_messages)
     queue_length = method(lambda: handlers.queue_length)
     note_starts = static(lambda: run_starts.note_starts)
     has_started = static(lambda: run_starts.has_started)
@@ -522,7 +531,7 @@ class SqlStore(Base):
     drop_guards = static(lambda: erase.drop_guards)
     unname_messages = static(lambda: erase.unname_messages)
 
-    keep_house = method(lambda: housekeeping.keep_house)
+    run_housekeeping = method(lambda: housekeeping.run_housekeeping)
 
 
 if TYPE_CHECKING:

@@ -7,10 +7,10 @@ from typing import Any
 import sqlalchemy as sa
 from rota.sched.base.durations import shifted
 from rota.sched.base.ids import RunKey
-from rota.sched.model.streams import Batch, Entry, Page, Place, Total
+from rota.sched.model.streams import Batch, Entry, Page, StreamPosition, Total
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions
-from rota.sched.store.transaction import Query, Steps, first_value, transaction
+from rota.sched.store.transaction import Queries, Query, first_value, transaction
 lazy from rota.sched.store.sql.base import Base
 
 _s, _r = t.stream.c, t.run.c
@@ -24,7 +24,7 @@ _FIRST_TICK = sa.select(sa.func.min(_s.scheduled_for)).where(_s.job_id == sa.bin
 
 
 @transaction()
-def append_entries(store: Base, batches: Sequence[Batch]) -> Steps[list[bool | None]]:
+def append_entries(store: Base, batches: Sequence[Batch]) -> Queries[list[bool | None]]:
     free, locked = yield from store.free_runs_of({batch.key for batch in batches}, whole=False)
     answers: list[bool | None] = []
     for key, fence, entries in batches:
@@ -36,7 +36,7 @@ def append_entries(store: Base, batches: Sequence[Batch]) -> Steps[list[bool | N
     return answers
 
 
-def _add(store: Base, key: RunKey, entries: Sequence[Entry]) -> Steps[None]:
+def _add(store: Base, key: RunKey, entries: Sequence[Entry]) -> Queries[None]:
     rows: list[dict[str, Any]] = [{**key._asdict(), **entry._asdict(), "checked_at": None} for entry in entries]
     if rows and entries[0].kind == "head":
         rows[0]["checked_at"] = yield from store.now()
@@ -48,7 +48,7 @@ def _add(store: Base, key: RunKey, entries: Sequence[Entry]) -> Steps[None]:
 
 
 @transaction(reads=True)
-def stream_totals(store: Base, key: RunKey) -> Steps[list[Total]]:
+def stream_totals(store: Base, key: RunKey) -> Queries[list[Total]]:
     raw = sa.cast(_s.value, sa.LargeBinary) if store.dialect == "sqlite" else _s.value  # SQLite would count characters
     sizes = sa.case((_s.kind == "value", sa.func.length(raw)))
     totals = sa.select(_s.source, sa.func.count(sizes), sa.func.sum(sizes), sa.func.max(_s.position))
@@ -57,13 +57,13 @@ def stream_totals(store: Base, key: RunKey) -> Steps[list[Total]]:
 
 
 @transaction(reads=True)
-def stream_entries(key: RunKey, sources: Sequence[str]) -> Steps[list[Entry]]:
+def stream_entries(key: RunKey, sources: Sequence[str]) -> Queries[list[Entry]]:
     entries = sa.select(*(_s[name] for name in Entry._fields)).where(t.of_run(t.stream, key), _s.kind != "reset")
     return sorted(map(Entry._make, (yield from in_portions(entries.where(_s.source.in_(KEYS)), sources))))
 
 
 @transaction(reads=True)
-def stream_pages(places: Sequence[Place], most: int) -> Steps[list[Page]]:
+def stream_pages(places: Sequence[StreamPosition], most: int) -> Queries[list[Page]]:
     # Each query may see a later state. A claim turns a job into a run, and only a live run adds entries, so this order misses nothing.
     ids = {place.job_id for place in places}
     due = dict((yield from in_portions(_DUE, ids)))
@@ -80,7 +80,7 @@ def stream_pages(places: Sequence[Place], most: int) -> Steps[list[Page]]:
 
 
 @transaction()
-def forget(store: Base, keep: float) -> Steps[bool]:
+def forget(store: Base, keep: float) -> Queries[bool]:
     """Deletes a batch of the streams whose history is gone. Returns whether more may be left."""
     before = shifted((yield from store.now()), -min(keep, 1e10))
     has_run = sa.exists().where(_r.job_id == _s.job_id, _r.scheduled_for == _s.scheduled_for)

@@ -26,7 +26,7 @@ from rota.sched.store.sql.find_job import keeping_keys
 from rota.sched.store.sql.handlers import add_queues, add_queues_apart
 from rota.sched.store.sql.large_args import check_packet
 from rota.sched.store.sql.on_conflict import guard_of, key_of
-from rota.sched.store.transaction import Query, Steps, apart, transaction
+from rota.sched.store.transaction import Queries, Query, apart, transaction
 from rota.sched.timing.schedule import Once, Schedule
 lazy from rota.sched.model.deadlines import new_watch
 lazy from rota.sched.store.common.watches import add_watches
@@ -36,7 +36,7 @@ lazy from rota.sched.store.sql.base import Base
 @transaction()
 def submit(
     store: Base, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
-) -> Steps[list[JobRef | Refused]]:
+) -> Queries[list[JobRef | Refused]]:
     yield from check_packet(store.dialect, (job.args for job in jobs))
     jobs = yield from with_calendars(store, jobs)
     borrowed = not own_transaction and store.dialect in MYSQL
@@ -50,7 +50,7 @@ def submit(
     return answers
 
 
-def reserve_keys(store: Base, jobs: Sequence[NewJob]) -> Steps[None]:
+def reserve_keys(store: Base, jobs: Sequence[NewJob]) -> Queries[None]:
     """Locks the idempotency keys of jobs, and the names of schedules.
 
     A missing key gets a row that counts as expired, so that there is a row to lock (see `gap_locks.py`). SQLite needs
@@ -69,7 +69,7 @@ def _key_ids(jobs: Sequence[NewJob]) -> set[str]:
     return {each for job in jobs if (key := key_of(job)) for each in (key, guard_of(job) if job.tenant else key)}
 
 
-def _take_key(store: Base, job: NewJob, *, repeated: bool, borrowed: bool) -> Steps[JobRef | Refused]:
+def _take_key(store: Base, job: NewJob, *, repeated: bool, borrowed: bool) -> Queries[JobRef | Refused]:
     """Stores a job as its `on_conflict` says. Tries again if another submit has just stored a job with the same key."""
     if refused := (yield from refusals(store, [job])):  # before it replaces anything
         return refused[0]
@@ -77,7 +77,7 @@ def _take_key(store: Base, job: NewJob, *, repeated: bool, borrowed: bool) -> St
     while True:
         if _upserts(job):
             find = _named([job])  # a caller's snapshot may be old, but only it has the caller's own jobs
-            seen = [(yield from find.steps()), (apart(store, find) if borrowed else None) or {}]
+            seen = [(yield from find.queries()), (apart(store, find) if borrowed else None) or {}]
             named = [job_id for each in seen for (_, its), (job_id, *_) in each.items() if its == job.tenant]
             add = partial(_submit, store, repeated=False, borrowed=borrowed)
             taken = yield from upsert(latest, job, named, add, repeated=repeated)
@@ -96,7 +96,7 @@ def _upserts(job: NewJob) -> bool:
     return job.name is not None and job.on_conflict == "replace"
 
 
-def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bool) -> Steps[list[JobRef | Refused]]:
+def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bool) -> Queries[list[JobRef | Refused]]:
     """Stores jobs. `borrowed` means that the transaction is the caller's, in MariaDB or MySQL (see `gap_locks.py`)."""
     now = yield from store.now()
     answers: dict[int, JobRef | Refused] = dict((yield from refusals(store, jobs)))
@@ -140,9 +140,9 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bo
 
 def _known_names(
     store: Base, jobs: Sequence[NewJob], *, borrowed: bool
-) -> Steps[tuple[dict[Any, Any], dict[Any, bool]]]:
+) -> Queries[tuple[dict[Any, Any], dict[Any, bool]]]:
     """The result of `_named`, and for each name in use, whether its jobs have a tenant."""
-    named = yield from _named(jobs).steps()
+    named = yield from _named(jobs).queries()
     if borrowed and any(job.name and (job.name, job.tenant) not in named for job in jobs):
         named |= apart(store, _named(jobs)) or {}
     with_tenant = {name: tenant is not None for name, tenant in named}
@@ -151,7 +151,7 @@ def _known_names(
     return named, with_tenant
 
 
-def _known_keys(jobs: Sequence[NewJob], now: str) -> Steps[tuple[dict[str, Any], set[str]]]:
+def _known_keys(jobs: Sequence[NewJob], now: str) -> Queries[tuple[dict[str, Any], set[str]]]:
     """Finds the jobs that already use the keys of new ones, as (job id, request, None), and the ids of guards.
 
     Deletes expired keys.
@@ -167,7 +167,7 @@ def _known_keys(jobs: Sequence[NewJob], now: str) -> Steps[tuple[dict[str, Any],
     return by_key, guards
 
 
-def _held(rows: Sequence[Any], now: str) -> Steps[list[Any]]:
+def _held(rows: Sequence[Any], now: str) -> Queries[list[Any]]:
     """Those rows of the table `key` whose job still has its key."""
     alive = yield from keeping_keys([row.job_id for row in rows if row.until < now and row.job_id], now)
     return [row for row in rows if row.job_id and (row.until >= now or row.job_id in alive)]
@@ -175,7 +175,7 @@ def _held(rows: Sequence[Any], now: str) -> Steps[list[Any]]:
 
 def _used_with_tenant(
     jobs: Sequence[NewJob], keys: Collection[str], guards: set[str], now: str
-) -> Steps[dict[str, bool]]:
+) -> Queries[dict[str, bool]]:
     """By the id of its guard, whether a key is in use with a tenant or without one. It has the keys that could be crossed."""
     found = {key: False for key in keys if not t.tenant_in(key)}
     for guard in sorted(guards & {key_of(job) for job in jobs}):
@@ -185,7 +185,7 @@ def _used_with_tenant(
     return found
 
 
-def _remember(jobs: Sequence[NewJob], new: set[str], guards: set[str], now: str) -> Steps[None]:
+def _remember(jobs: Sequence[NewJob], new: set[str], guards: set[str], now: str) -> Queries[None]:
     """Stores the idempotency keys of new jobs, and their guards. `guards` has the ids of the stored guards."""
     until, rows = shifted(now, KEY_SECONDS), {}
     for job in jobs:
@@ -199,7 +199,7 @@ def _remember(jobs: Sequence[NewJob], new: set[str], guards: set[str], now: str)
         yield Query(sa.insert(t.key), [rows[key] for key in sorted(rows)])
 
 
-def _cancelled(job_id: str, job: NewJob) -> Steps[str | None]:
+def _cancelled(job_id: str, job: NewJob) -> Queries[str | None]:
     """Returns a text that says who has cancelled a job, why and when. None if it was not cancelled.
 
     Cancelling a schedule leaves a cancelled row in `run` without a `claimed_at`. That distinguishes it from a schedule
@@ -215,7 +215,7 @@ def _cancelled(job_id: str, job: NewJob) -> Steps[str | None]:
     return next((f"{reason} ({ended_at})" for reason, ended_at in rows), None)
 
 
-def _may_change(job_id: str, job: NewJob, new: Sequence[dict[str, Any]]) -> Steps[bool]:
+def _may_change(job_id: str, job: NewJob, new: Sequence[dict[str, Any]]) -> Queries[bool]:
     """Whether the submitter of a new job may change the job that has its name, which is stored or among the `new` rows."""
     sender = None if job.submitter is None else Sender(job.submitter, ["change"])
     unstored = [SimpleNamespace(**row) for row in new if row["id"] == job_id]
@@ -224,7 +224,7 @@ def _may_change(job_id: str, job: NewJob, new: Sequence[dict[str, Any]]) -> Step
 
 
 @transaction()
-def _named(jobs: Sequence[NewJob]) -> Steps[dict[tuple[str | None, str | None], Any]]:
+def _named(jobs: Sequence[NewJob]) -> Queries[dict[tuple[str | None, str | None], Any]]:
     """Finds the jobs that could keep new ones from their names, as (job id, request, submitter) by name and tenant."""
     j, named = t.job.c, [job for job in jobs if job.name]
     columns, rows = sa.select(j.name, j.tenant, j.id, j.request, j.submitter), []
@@ -237,7 +237,7 @@ def _named(jobs: Sequence[NewJob]) -> Steps[dict[tuple[str | None, str | None], 
     return {(name, tenant): tuple(rest) for name, tenant, *rest in rows}
 
 
-def _stored(jobs: Sequence[NewJob], *, repeated: bool) -> Steps[set[str]]:
+def _stored(jobs: Sequence[NewJob], *, repeated: bool) -> Queries[set[str]]:
     """The ids of new jobs that an earlier try has stored."""
     ids = [job.id for job in jobs]
     stored = yield Query(sa.select(t.job.c.id).where(t.job.c.id.in_(ids)))
@@ -245,7 +245,7 @@ def _stored(jobs: Sequence[NewJob], *, repeated: bool) -> Steps[set[str]]:
     return {job_id for (job_id,) in [*stored, *claimed]}
 
 
-def insert_jobs(store: Base, rows: list[dict[str, Any]]) -> Steps[None]:
+def insert_jobs(store: Base, rows: list[dict[str, Any]]) -> Queries[None]:
     """Stores results of `job_row`, and the watches of those that have a deadline."""
     yield Query(sa.insert(t.job), rows)
     if timed := [row for row in rows if '"deadline"' in (row["policy"] or "")]:

@@ -283,8 +283,8 @@ mailbox_binding = _table(
     "mailbox_binding", "id", "lease exchange routing_key", "", sa.Index("rota_mailbox_binding_exchange", "exchange")
 )
 """In `mailbox_lease` and `mailbox_binding`, `id` and `exchange` are hashes, because MariaDB and MySQL ignore trailing spaces."""
-mailbox_letter = _numbered(
-    "mailbox_letter", "lease until body", sa.Index("rota_mailbox_letter_lease", "lease", "until")
+mailbox_message = _numbered(
+    "mailbox_message", "lease until body", sa.Index("rota_mailbox_letter_lease", "lease", "until")
 )
 run_start = _table("run_start", "job_id scheduled_for", "attempt")
 """For the worker of another framework, the latest attempt of each run whose task has really started."""

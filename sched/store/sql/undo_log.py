@@ -9,14 +9,14 @@ change of a row.
 
 import sqlalchemy as sa
 from rota.sched.store.sql import tables as t
-from rota.sched.store.transaction import Query, Steps, Transaction, transaction
+from rota.sched.store.transaction import Queries, Query, Transaction, transaction
 
 _SHARED = {t.number, t.queue, t.store, t.migration}
 """The tables that a rollback leaves alone, because other requests may already rely on their rows."""
 
 
 @transaction()
-def install() -> Steps[None]:
+def install() -> Queries[None]:
     yield Query(sa.text("create table rota_undo (statement text)"))
     for table in set(t.metadata.sorted_tables) - _SHARED:
         names = [f'"{column.name}"' for column in table.columns]
@@ -36,16 +36,16 @@ def install() -> Steps[None]:
 def recorded[T](txn: Transaction[T], log: list[str]) -> Transaction[T]:
     """The same transaction, which also puts the statements that undo it into `log`."""
 
-    def steps() -> Steps[T]:
+    def queries() -> Queries[T]:
         yield Query(sa.text("delete from rota_undo"))
-        value = yield from txn.steps()
+        value = yield from txn.queries()
         log[:] = [each for (each,) in (yield Query(sa.text("select statement from rota_undo order by rowid")))]
         return value
 
-    return txn.with_steps(steps)
+    return txn.with_queries(queries)
 
 
 @transaction()
-def undo(log: list[str]) -> Steps[None]:
+def undo(log: list[str]) -> Queries[None]:
     for statement in reversed(log):
         yield Query(sa.text(statement.replace(":", r"\:")))

@@ -7,7 +7,7 @@ from rota.sched.model.states import is_idle, states_that
 from rota.sched.model.urgent import Kind, Rooms, UrgentLane, room
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.admission import FREE_SCHEDULES
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 lazy from rota.sched.store.sql.base import Base
 
 _j, _r, _NOW = t.job.c, t.run.c, sa.bindparam("now", type_=sa.String)
@@ -38,12 +38,12 @@ _ROOM = _ROOM.where(t.queue.c.queue == sa.bindparam("queue"), ~t.queue.c.paused)
 _HELD = sa.select(_r.urgency, _r.limits).where(_r.urgency.is_not(None), _r.waits_for == "limit").distinct()
 
 
-def urgent_lanes(store: Base) -> Steps[list[tuple[Kind, UrgentLane]]]:
+def urgent_lanes(store: Base) -> Queries[list[tuple[Kind, UrgentLane]]]:
     rows = yield Query(_DUE_LANES, {"now": (yield from store.now())})
     return [(kind, UrgentLane(*lane)) for kind, *lane in rows]
 
 
-def urgent_rooms(store: Base, lanes: Collection[UrgentLane]) -> Steps[Rooms]:
+def urgent_rooms(store: Base, lanes: Collection[UrgentLane]) -> Queries[Rooms]:
     rooms, now = {}, (yield from store.now())
     for lane in lanes:
         for cap, waiting in (yield Query(_ROOM, {**lane._asdict(), "now": now})):
@@ -51,7 +51,7 @@ def urgent_rooms(store: Base, lanes: Collection[UrgentLane]) -> Steps[Rooms]:
     return rooms
 
 
-def urgent_groups(after: Mapping[int, str], most: int) -> Steps[list[tuple[int, str]]]:
+def urgent_groups(after: Mapping[int, str], most: int) -> Queries[list[tuple[int, str]]]:
     found = sorted(map(tuple, (yield Query(_HELD))))
     later = ([each for each in found if each[0] == priority and each[1] > low] for priority, low in after.items())
     return [each for some in later for each in some[:most]]

@@ -37,8 +37,8 @@ NIGHTLY = {"when": {"every": 3600}, "name": "nightly"}
 def store(store_url):
     """A store in which a worker has announced the handler `send` for the queue `mail`."""
     store = open_store(store_url)
-    with closing(store.link("test")) as link:
-        link.run(store.announce([HandlerRow("send", "shop", "mail", SCHEMA)], ["mail"]))
+    with closing(store.connection("test")) as connection:
+        connection.run(store.announce([HandlerRow("send", "shop", "mail", SCHEMA)], ["mail"]))
     return store
 
 
@@ -145,8 +145,8 @@ async def test_the_user_verified_by_rabbitmq_is_recorded_before_the_app_id(store
 
 async def test_submitting_for_a_tenant_or_a_shell_command_needs_a_right(store, store_url, broker_url, users, access):
     """Otherwise, any user could submit for any tenant, and run shell commands on workers that have `rota_command`."""
-    with closing(store.link("test")) as link:
-        link.run(store.announce([HandlerRow("rota_command", "cron", "mail", {})], []))
+    with closing(store.connection("test")) as connection:
+        connection.run(store.announce([HandlerRow("rota_command", "cron", "mail", {})], []))
     async with scheduler(store_url, broker_url):
         shop = users("shop")
         for more, remedy in (
@@ -303,7 +303,7 @@ def test_an_unused_queue_is_deleted_and_created_again_for_the_next_job(fleet, ad
     fleet.rota(*typo)
     fleet.rota("cancel", fleet.value("select id::text from rota.job"))
     assert fleet.value(stored) == 1
-    fleet.keep_house()
+    fleet.run_housekeeping()
     fleet.until("the queue to be deleted", lambda: not fleet.value(stored))
     with pytest.raises(pika.exceptions.ChannelClosedByBroker):
         admin.channel.queue_declare(work_queue("typo"), passive=True)

@@ -238,8 +238,8 @@ async def test_the_job_carries_meta_and_finds_its_app_among_rivals(store, store_
     rival = App("rival")
     rival.on_submit(lambda call: {"request": "7f3a", "handler": call.handler})
     handler = rival.handler(name="send", queue="mail")(lambda number: None)
-    with contextlib.closing(store.link("test")) as link:
-        link.run(store.announce([HandlerRow("send", "rival", "mail", {"type": "object"})], []))
+    with contextlib.closing(store.connection("test")) as connection:
+        connection.run(store.announce([HandlerRow("send", "rival", "mail", {"type": "object"})], []))
     async with scheduler(store_url, broker_url), client_of(user()) as client:
         await client.submit(handler.call(number=1), meta={"user": "Łódź"})
         with pytest.raises(Refused, match="more than one app"):
@@ -312,8 +312,8 @@ async def test_keep_and_replace_recognize_a_late_copy_and_respect_rights(store_u
         store_url = f"sqlite:///{tmp_path}/rota.db"
         found = open_store(store_url)
         found.migrate()
-        with contextlib.closing(found.link("test")) as link:
-            link.run(found.announce([HandlerRow("send", "shop", "mail", SCHEMA)], []))
+        with contextlib.closing(found.connection("test")) as connection:
+            connection.run(found.announce([HandlerRow("send", "shop", "mail", SCHEMA)], []))
     body = {"handler": "send", "args": {"to": "a"}, "key": "k"}
     with contextlib.closing(Service(broker_url)) as service:
 
@@ -344,7 +344,7 @@ async def test_a_user_upserts_only_its_own_schedule(store_url, broker_url, user)
 
 async def test_another_scheduler_answers_for_one_that_is_killed(fleet, user):
     fleet.until_connected()
-    dying = fleet.members[0]
+    dying = fleet.nodes[0]
     async with client_of(user()) as client:
         await client.submit(Call("noop", {}))
         with psycopg.connect(fleet.store) as blocker:

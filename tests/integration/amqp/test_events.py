@@ -64,7 +64,7 @@ def test_the_death_of_a_run_is_published(fleet):
         assert (event["data"]["reason"], event["data"]["scheduled_for"]) == (dead["reason"], dead["scheduled_for"])
 
 
-def test_no_event_is_missing_or_untrue_although_members_are_killed(fleet):
+def test_no_event_is_missing_or_untrue_although_nodes_are_killed(fleet):
     fleet.until_connected()
     fleet.rota("events", "--on")
     moments = random.Random(7)
@@ -80,9 +80,9 @@ def test_no_event_is_missing_or_untrue_although_members_are_killed(fleet):
             enough = moments.randrange(1, 30)
             fleet.until("some effects", lambda kill=kill, enough=enough: _effects(fleet, kill) >= enough)
             kind, victim = [("scheduler", 0), ("worker", 1)][kill % 2]
-            fleet.members[victim].kill()
-            fleet.members[victim].wait()
-            fleet.members[victim] = fleet.start(kind)
+            fleet.nodes[victim].kill()
+            fleet.nodes[victim].wait()
+            fleet.nodes[victim] = fleet.start(kind)
         finished = "select not exists (select from rota.job) and not exists (select from rota.run)"
         fleet.until("all runs to end", lambda: fleet.value(finished))
         fleet.until("all events to be published", lambda: not fleet.value("select count(*) from rota.event"))
@@ -105,7 +105,7 @@ def test_a_dead_worker_has_its_poisoned_run_reported(fleet):
     fleet.until_connected()
     with closing(Listener(fleet.env["ROTA_BROKER"])) as listener, Client.open(fleet.store) as client:
         ref = client.submit(slow_effect.call(key="k", hold=60, pause=60))
-        worker = fleet.members[1]
+        worker = fleet.nodes[1]
         fleet.until("the run to begin", lambda: fleet.running_on(worker) == 1)
         fleet.db.execute("update rota.run set losses = 2")
         worker.kill()

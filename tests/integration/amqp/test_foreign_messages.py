@@ -109,4 +109,4 @@ def test_an_odd_row_affects_no_other_row(store_url, broker_url, tmp_path):
         assert {command: done.output for command, done in shown.items() if done.exit_code} == {}
         doctor = CliRunner().invoke(app, ["doctor"], env=fleet.env)
         assert "the name of queue 'bad queue' is invalid" in doctor.output
-        assert "'bad queue'" in fleet.log_of(fleet.members[0])
+        assert "'bad queue'" in fleet.log_of(fleet.nodes[0])

@@ -26,7 +26,7 @@ from rota.sched.model.request import new_job
 from rota.sched.scheduler.claims import scheduling_of
 from rota.sched.scheduler.dead_letters import Collector
 from rota.sched.store import open_store
-from rota.sched.store.values import NewMember
+from rota.sched.store.values import NewNode
 from rota.sched.timing.schedule import Once
 
 from tests.conftest import BOUND
@@ -77,15 +77,15 @@ async def answer(service):
 
 
 @contextlib.asynccontextmanager
-async def scheduler(store_url, broker_url, link=None, longest_hold=600.0):
+async def scheduler(store_url, broker_url, connection=None, longest_hold=600.0):
     """The parts of a scheduler that consume commands and dead letters."""
     store = open_store(store_url)
-    link = link or store.async_link("commands")
+    connection = connection or store.async_connection("commands")
     publisher = Publisher(broker_url, "test publish")
     publisher._on_up = publisher.declare
     consumer = Consumer(broker_url, "test consume")
-    ingest = Ingest(store, link, consumer, publisher, longest_hold=longest_hold)
-    collector = Collector(store, link, consumer, publisher, longest_hold=longest_hold)
+    ingest = Ingest(store, connection, consumer, publisher, longest_hold=longest_hold)
+    collector = Collector(store, connection, consumer, publisher, longest_hold=longest_hold)
     await publisher.start(BOUND)
     await ingest.start()
     await collector.start()
@@ -97,15 +97,15 @@ async def scheduler(store_url, broker_url, link=None, longest_hold=600.0):
         await collector.stop()
         await consumer.close()
         await publisher.close()
-        await link.close()
+        await connection.close()
 
 
 @pytest.fixture
 def store(store_url):
     """A store in which a worker has announced the handler `send` for the queue `mail`."""
     store = open_store(store_url)
-    with contextlib.closing(store.link("test")) as link:
-        link.run(store.announce([HandlerRow("send", "shop", "mail", SCHEMA)], []))
+    with contextlib.closing(store.connection("test")) as connection:
+        connection.run(store.announce([HandlerRow("send", "shop", "mail", SCHEMA)], []))
     return store
 
 
@@ -230,8 +230,8 @@ async def test_only_a_copy_of_its_command_gets_the_cancelled_job_of_a_key(store,
 
 
 async def test_a_handler_name_that_two_apps_share_needs_the_apps_name(store, store_url, broker_url, service):
-    with contextlib.closing(store.link("test")) as link:
-        link.run(store.announce([HandlerRow("send", "billing", "bills", SCHEMA)], []))
+    with contextlib.closing(store.connection("test")) as connection:
+        connection.run(store.announce([HandlerRow("send", "billing", "bills", SCHEMA)], []))
     async with scheduler(store_url, broker_url):
         service.publish(submit(), message_id="m1")
         error = (await answer(service))[1]["error"]
@@ -373,8 +373,8 @@ async def test_a_parked_command_has_no_plain_secret_and_cannot_be_replayed(
     @App("crm").handler
     def log_in(phrase: SecretStr): ...
 
-    with contextlib.closing(store.link("test")) as link:
-        link.run(store.announce([HandlerRow("log_in", "crm", "crm", log_in.schema)], []))
+    with contextlib.closing(store.connection("test")) as connection:
+        connection.run(store.announce([HandlerRow("log_in", "crm", "crm", log_in.schema)], []))
     async with scheduler(store_url, broker_url) as (ingest, _, consumer):
         service.publish(command("correct horse"), kind=kind, message_id="m1", reply=False)
         await until_async(lambda: ingest.received and not consumer.held, "the parking")
@@ -419,14 +419,14 @@ async def test_a_scheduler_that_cannot_reach_the_store_hands_the_commands_over_i
     store, store_url, broker_url, service, monkeypatch
 ):
     class FailsOnce:
-        """A link that fails for the first batch, and works for the commands that wait behind it."""
+        """A connection that fails for the first batch, and works for the commands that wait behind it."""
 
-        link, failed = store.async_link("commands"), False
-        close = link.close
+        connection, failed = store.async_connection("commands"), False
+        close = connection.close
 
         async def run(self, txn):
             if self.failed:
-                return await self.link.run(txn)
+                return await self.connection.run(txn)
             await until_async(lambda: consumer.held == 60, "the later commands")
             self.failed = True
             raise Unreachable("down")
@@ -589,31 +589,31 @@ async def test_a_redrive_by_command_supports_filters_and_checks_arguments(store,
 
 
 class Flaky:
-    """A link whose first submits fail: two before the commit, and one after it."""
+    """A connection whose first submits fail: two before the commit, and one after it."""
 
-    def __init__(self, link):
-        self.link = link
+    def __init__(self, connection):
+        self.connection = connection
         self.failures = ["before", "before", "after"]
 
     async def run(self, txn):
         failure = self.failures.pop(0) if txn.name == "submit" and self.failures else None
         if failure == "before":
             raise Unreachable("away")
-        value = await self.link.run(txn)
+        value = await self.connection.run(txn)
         if failure == "after":
             raise Unreachable("the answer is lost")
         return value
 
     async def close(self):
-        await self.link.close()
+        await self.connection.close()
 
 
 async def test_commands_wait_for_an_unreachable_store_and_are_stored_once(store, store_url, broker_url, service):
-    link = Flaky(store.async_link("flaky"))
-    async with scheduler(store_url, broker_url, link):
+    connection = Flaky(store.async_connection("flaky"))
+    async with scheduler(store_url, broker_url, connection):
         service.publish(submit(), message_id="m1")
         assert (await answer(service))[1]["ok"]
-    assert not link.failures
+    assert not connection.failures
     assert rows(store_url, "select count(*) from rota.job") == [(1,)]
 
 
@@ -622,9 +622,9 @@ async def test_commands_return_to_their_queue_during_a_long_outage_of_the_store(
 ):
     """Otherwise, the broker would close the channel, because it limits how long a delivery may stay unacked."""
     monkeypatch.setattr("rota.sched.broker.rabbitmq.consumer.TURN_SECONDS", 0.05)
-    link = Flaky(store.async_link("flaky"))
-    link.failures = ["before"] * 8
-    async with scheduler(store_url, broker_url, link, longest_hold=0.4) as (ingest, _, _):
+    connection = Flaky(store.async_connection("flaky"))
+    connection.failures = ["before"] * 8
+    async with scheduler(store_url, broker_url, connection, longest_hold=0.4) as (ingest, _, _):
         service.publish(submit(), message_id="m1")
         assert (await answer(service))[1]["ok"]
         assert ingest.received > 2
@@ -638,11 +638,11 @@ async def test_commands_return_to_their_queue_during_a_long_outage_of_the_store(
 
 async def a_waiting_run(store, store_url):
     """Submits and claims a job. Returns its dispatch."""
-    with contextlib.closing(store.link("test")) as link:
+    with contextlib.closing(store.connection("test")) as connection:
         job = new_job(Call("send", {"to": "a"}, "mail"), Once())
-        link.run(store.submit([job]))
-        member = link.run(store.join(NewMember("scheduler", "here", 1, "0")))
-        (dispatch,) = link.run(scheduling_of(store).claim(member, (), 10)).dispatches
+        connection.run(store.submit([job]))
+        node = connection.run(store.join(NewNode("scheduler", "here", 1, "0")))
+        (dispatch,) = connection.run(scheduling_of(store).claim(node, (), 10)).dispatches
     return dispatch
 
 

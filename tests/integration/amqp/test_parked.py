@@ -84,9 +84,9 @@ async def test_parked_messages_are_listed_replayed_and_dropped(store_url, broker
         assert [row["body"] for row in await rota("list", "--json", "--body", "--reason", "JSON")] == ["secret"]
         assert len(await rota("list", "--json", "--limit", "2")) == 2
 
-        open_link = open_store(store_url).link("test")
-        open_link.run(open_store(store_url).announce([HandlerRow("later", "shop", "mail", {})], []))
-        open_link.close()
+        open_connection = open_store(store_url).connection("test")
+        open_connection.run(open_store(store_url).announce([HandlerRow("later", "shop", "mail", {})], []))
+        open_connection.close()
         assert await rota("replay", "m1") == "m1: replayed\n"
         await until_async(
             lambda: rows(store_url, "select scope, key from rota.key") == [(f"{service.user}/shop", "m1")], "the job"

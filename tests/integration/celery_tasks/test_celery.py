@@ -48,9 +48,9 @@ class Project:
             worker = fleet.start("worker", *options)
         else:
             words = [PYTHON, "-m", "celery", "-A", "celery_app", "worker", "--without-mingle", "-P", pool, *options]
-            with (path := fleet.logs / f"celery-{len(fleet.members)}.log").open("wb") as log:
+            with (path := fleet.logs / f"celery-{len(fleet.nodes)}.log").open("wb") as log:
                 worker = subprocess.Popen(words, env=fleet.env_of("worker"), stdout=log, stderr=log)
-            fleet.members.append(worker)
+            fleet.nodes.append(worker)
             fleet._log_paths[worker.pid] = path
         fleet.until("Celery's worker", lambda: [str(worker.pid)] in self.notes("worker_ready"))
         return worker

@@ -32,9 +32,9 @@ SCHEMA = {"type": "object", "properties": {"n": {"type": "integer"}}, "required"
 @pytest.fixture
 def rota(store_url):
     store = open_store(store_url)
-    link = store.link("test")
-    link.run(store.announce([HandlerRow("send", "app", "mail", SCHEMA)], ["mail"]))
-    link.close()
+    connection = store.connection("test")
+    connection.run(store.announce([HandlerRow("send", "app", "mail", SCHEMA)], ["mail"]))
+    connection.close()
     return lambda *args: CliRunner().invoke(app, args, env={"ROTA_STORE": store_url, "ROTA_DEBUG": ""})
 
 
@@ -569,9 +569,9 @@ def test_a_crontab_is_imported_once_and_only_if_an_app_has_the_handler(rota, sto
     without = rota("import", "crontab", str(file))
     assert (without.exit_code, "app.handler(rota_command)" in without.output) == (1, True)
     store = open_store(store_url)
-    link = store.link("test")
-    link.run(store.announce([HandlerRow("rota_command", "app", "cron", {})], ["cron"]))
-    link.close()
+    connection = store.connection("test")
+    connection.run(store.announce([HandlerRow("rota_command", "app", "cron", {})], ["cron"]))
+    connection.close()
     first, again = (rota("import", "crontab", str(file), "--json") for _ in range(2))
     (done, refused), (same, _) = ([json.loads(line) for line in each.output.splitlines()] for each in (first, again))
     assert (first.exit_code, done["line"], done["done"], refused["line"]) == (1, 2, "imported", 3)

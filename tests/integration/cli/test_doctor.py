@@ -16,13 +16,13 @@ from rota.cli.commands.doctor import examine
 from rota.sched.broker.messages import PROBE
 from rota.sched.broker.rabbitmq import policies
 from rota.sched.broker.topology import delay_route
-from rota.sched.member.settings import Settings
 from rota.sched.model.names import HandlerRow
+from rota.sched.node.settings import Settings
 from rota.sched.store import open_store
 from rota.sched.store.postgres.create_history_days import make_history
 from rota.sched.store.postgres.reading.doctor import id_check
 from rota.sched.store.postgres.versions import LATEST
-from rota.sched.store.values import NewMember
+from rota.sched.store.values import NewNode
 from rota.sched.timing.zones import zone_source
 
 from tests.conftest import ALARMS, BOUND, low_on
@@ -35,7 +35,7 @@ from tests.waiting import until
 def test_a_healthy_fleet_passes_all_checks(fleet):
     fleet.rota("submit", "noop")
     fleet.until("the job", lambda: fleet.value("select count(*) from rota.history") == 1)
-    # A member's first heartbeat may precede its broker connection. The second one corrects the status.
+    # A node's first heartbeat may precede its broker connection. The second one corrects the status.
     fleet.until("a healthy doctor", lambda: fleet.doctor()[0] == 0)
     code, checks = fleet.doctor()
     assert code == 0, [check for check in checks.values() if check["state"] != "ok"]
@@ -67,7 +67,7 @@ def test_parked_messages_are_reported_with_their_reasons_and_a_remedy(fleet):
 
 def test_a_worker_does_not_start_beside_another_app_with_its_handler_name_and_queue(fleet):
     with Client.open(fleet.store) as client:
-        other = client.run(client.store.join(NewMember("worker", "host", 1, "0", lease=3600)))
+        other = client.run(client.store.join(NewNode("worker", "host", 1, "0", lease=3600)))
         client.run(client.store.declare(other, [HandlerRow("echo", "other", "demo", {})], ["demo"]))
     worker = fleet.start("worker")
     assert worker.wait(60) == 1
@@ -86,7 +86,7 @@ def test_apps_with_a_handler_name_and_a_queue_in_common_are_reported_by_doctor(f
 
 
 def test_doctor_finds_and_fixes_numbers_that_went_back_when_a_backup_was_restored(fleet):
-    scheduler, worker = fleet.members
+    scheduler, worker = fleet.nodes
     worker.send_signal(signal.SIGTERM)
     assert worker.wait(BOUND) == 0
     fleet.value("select setval('rota.number', 1000)")
@@ -186,7 +186,7 @@ def test_an_alarm_of_the_broker_is_named(store_url, node, node_url, resource):
     assert alarm.text.startswith(f"RabbitMQ has a {resource} alarm")
 
 
-def test_members_report_their_zone_rules_and_clocks(fleet):
+def test_nodes_report_their_zone_rules_and_clocks(fleet):
     fleet.until("both clocks", lambda: len(fleet.doctor()[1]["clock"]["figures"]) == 3)
     assert list(fleet.doctor()[1]["zones"]["figures"].values()) == [zone_source().iana] * 3
 
@@ -251,7 +251,7 @@ def test_doctor_finds_each_of_twelve_seeded_faults_and_nothing_else(fleet, monke
         # The scheduler restores the binding twice a minute, so it may once be faster than doctor.
         assert any(broker.queue_unbind("rota.dead", "rota.dead", "") and "dead letters" in problems() for _ in range(2))
         healthy("dead letters")
-    scheduler, worker = fleet.members
+    scheduler, worker = fleet.nodes
     worker.terminate()
     assert worker.wait(BOUND) == 0
     assert "no_worker" in problems()

@@ -25,7 +25,7 @@ def call(handler, **args):
 
 @pytest.fixture
 def empty(store_url, broker_url, tmp_path):
-    """A store without members."""
+    """A store without nodes."""
     with fleet_on(store_url, broker_url, tmp_path) as fleet:
         yield fleet
 
@@ -79,7 +79,7 @@ def test_jobs_that_are_not_due_or_paused(empty, client):
     assert said == f"Paused. {paused.text}\n  -> rota resume --queue demo\nNot due. {not_due.text}\n"
 
 
-def test_jobs_without_members_or_handlers(empty, client):
+def test_jobs_without_nodes_or_handlers(empty, client):
     job = client.submit(call("noop")).id
     assert client.explain(job)[0][::2] == ("no_scheduler", "rota scheduler")
     empty.start("scheduler")
@@ -120,9 +120,9 @@ def test_runs_that_wait_run_fail_and_lose_their_worker(empty, client):
     assert f"(pid {worker.pid})" in wait_for(empty, client, running, "running").text
     waiting = client.submit(call("noop")).id
     assert "for a free worker of queue demo" in wait_for(empty, client, waiting, "waits_for_worker").text
-    for member in (scheduler, worker):
-        member.kill()
-        member.wait()
+    for node in (scheduler, worker):
+        node.kill()
+        node.wait()
     assert "sends no heartbeats" in wait_for(empty, client, running, "worker_gone").text
     empty.start("scheduler")
     assert "It starts again, because worker" in wait_for(empty, client, running, "no_worker").text

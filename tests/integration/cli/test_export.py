@@ -33,10 +33,10 @@ def rota(store_url, tmp_path, monkeypatch):
 
 
 @pytest.fixture
-def day(house):
+def day(cluster):
     """A past day with 5,000 runs."""
-    house.sql(f"create table {TABLE} partition of rota.history for values from ('{DAY}') to ('2026-11-03')")
-    house.sql(ROWS)
+    cluster.sql(f"create table {TABLE} partition of rota.history for values from ('{DAY}') to ('2026-11-03')")
+    cluster.sql(ROWS)
     return DAY
 
 
@@ -53,9 +53,9 @@ def lines(path):
     return [json.loads(line) for line in gzip.decompress(path.read_bytes()).splitlines()]
 
 
-def test_large_arguments_are_exported_but_not_listed(rota, day, house, tmp_path):
-    house.sql(f"delete from {TABLE} where result > '1'")
-    house.sql(f"update {TABLE} set args = jsonb_build_object('text', repeat('x', 200000))")
+def test_large_arguments_are_exported_but_not_listed(rota, day, cluster, tmp_path):
+    cluster.sql(f"delete from {TABLE} where result > '1'")
+    cluster.sql(f"update {TABLE} set args = jsonb_build_object('text', repeat('x', 200000))")
     assert rota("export", "--day", day, "--out", "all.gz").exit_code == 0
     assert [run["args"] for run in lines(tmp_path / "all.gz")] == [{"text": "x" * 200_000}] * 2
     assert rota("runs", "--history", "--json").stdout.count("large arguments, left out") == 2
@@ -120,24 +120,24 @@ def test_an_empty_export_warns_of_an_unknown_handler(rota, day):
     assert not rota("export", "--day", day, "--handler", "send", "--out", "b.gz").stderr
 
 
-def test_a_day_that_is_dropped_during_its_export_leaves_no_file(rota, house, day, tmp_path, monkeypatch):
-    find = type(house.store).find
+def test_a_day_that_is_dropped_during_its_export_leaves_no_file(rota, cluster, day, tmp_path, monkeypatch):
+    find = type(cluster.store).find
 
     def gone(self, kind, which):
         if which.after:
-            house.sql(f"drop table if exists {TABLE}")
+            cluster.sql(f"drop table if exists {TABLE}")
         return find(self, kind, which)
 
-    monkeypatch.setattr(type(house.store), "find", gone)
+    monkeypatch.setattr(type(cluster.store), "find", gone)
     done = rota("export", "--day", day)
     assert (done.exit_code, f"no history of {day}" in done.output) == (1, True)
     assert list(tmp_path.iterdir()) == []
 
 
-def test_an_export_of_today_warns_that_the_day_is_not_over(rota, house, tmp_path):
+def test_an_export_of_today_warns_that_the_day_is_not_over(rota, cluster, tmp_path):
     def end_and_export():
-        *_, begun = house.started()
-        house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")]))
+        *_, begun = cluster.started()
+        cluster.run(cluster.store.settle([End(begun.key, begun.fence, "succeeded")]))
         return rota("export", "--day", "today", "--out", "today.gz", "--force", "--json")
 
     _, done = within_a_day(end_and_export)
@@ -156,8 +156,8 @@ def test_an_export_to_stdout_writes_its_summary_to_stderr(store_url, day):
 
 
 @pytest.mark.tier("core")
-def test_the_days_are_listed_with_the_time_when_each_is_dropped(rota, house, day):
-    house.run(_note(86_400.0 * 14, {}, unset=False))
+def test_the_days_are_listed_with_the_time_when_each_is_dropped(rota, cluster, day):
+    cluster.run(_note(86_400.0 * 14, {}, unset=False))
     today, listed = within_a_day(lambda: rota("export", "--list", "--json"))
     first, *_, last = map(json.loads, listed.stdout.splitlines())
     assert first["day"] == day
@@ -172,12 +172,12 @@ def doctor(rota):
     return {check["name"]: check for check in checks}
 
 
-def test_an_overdue_day_is_reported_with_the_session_that_blocks_it(rota, house):
-    house.sql(
+def test_an_overdue_day_is_reported_with_the_session_that_blocks_it(rota, cluster):
+    cluster.sql(
         "create table rota.history_20200101 partition of rota.history for values from ('20200101') to ('20200102')"
     )
     assert "history late" not in doctor(rota)  # no scheduler has stored how long it keeps history
-    house.run(_note(86_400.0, {"20200101": "session 4711 (pg_dump)"}, unset=False))
+    cluster.run(_note(86_400.0, {"20200101": "session 4711 (pg_dump)"}, unset=False))
     late = {"day": "2020-01-01", "since": "2020-01-03T00:00:00.000000Z", "why": "session 4711 (pg_dump)"}
     view = json.loads(rota("status", "--json").stdout)
     assert view["history"] == {"keep_s": 86_400.0, "oldest": "2020-01-01", "late": [late]}

@@ -18,7 +18,7 @@ import uvicorn
 from fastapi import FastAPI
 from rota import Client, UsageError, after, cron, every
 from rota.cli.web.screens import SCREENS as ALL
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 from rota.web import Console as Mountable
 from rota.web import User
 from selenium.webdriver import ActionChains, Keys

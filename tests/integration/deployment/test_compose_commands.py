@@ -45,17 +45,17 @@ def commands() -> dict[str, list[str]]:
 @contextlib.contextmanager
 def running(names: list[str], env: dict[str, str], logs: Path) -> Iterator[dict[str, subprocess.Popen]]:
     with contextlib.ExitStack() as stack:
-        members = {}
+        nodes = {}
         for name in names:
             log = stack.enter_context((logs / f"{name}.log").open("wb"))
             command = [ROTA, *commands()[name][1:]]
             store = trust.as_role("owner" if "scheduler" in command else "worker", env["ROTA_STORE"])
-            members[name] = subprocess.Popen(
+            nodes[name] = subprocess.Popen(
                 command, env=env | {"ROTA_STORE": store}, cwd=DEMO, stdout=log, stderr=subprocess.STDOUT
             )
-            stack.callback(members[name].wait)
-            stack.callback(members[name].kill)
-        yield members
+            stack.callback(nodes[name].wait)
+            stack.callback(nodes[name].kill)
+        yield nodes
 
 
 def environment(store: str, broker: str) -> dict[str, str]:
@@ -66,15 +66,15 @@ def environment(store: str, broker: str) -> dict[str, str]:
 
 
 def healthy(env: dict[str, str]) -> bool:
-    """Runs the health check of the containers against the first member with this environment."""
+    """Runs the health check of the containers against the first node with this environment."""
     text = (COMPOSE / "compose.yaml").read_text(encoding="utf-8")
     check = " ".join(re.search(r"test: >-\n((?: {6}.*\n)+)", text)[1].split())
     return subprocess.run(check, shell=True, env=env, capture_output=True, check=False).returncode == 0
 
 
-def live_members(env: dict[str, str]) -> int:
+def live_nodes(env: dict[str, str]) -> int:
     done = subprocess.run([ROTA, "status", "--json"], env=env, capture_output=True, text=True, check=True)
-    return len([member for member in json.loads(done.stdout)["members"] if member["state"] == "live"])
+    return len([node for node in json.loads(done.stdout)["members"] if node["state"] == "live"])
 
 
 def test_the_compose_file_has_two_schedulers_and_two_workers():
@@ -85,7 +85,7 @@ def test_the_compose_file_has_two_schedulers_and_two_workers():
 
 
 @pytest.mark.tier("long")
-def test_members_become_healthy_and_exit_cleanly_when_they_are_terminated(
+def test_nodes_become_healthy_and_exit_cleanly_when_they_are_terminated(
     services, empty_store_url, broker_url, tmp_path
 ):
     create_roles(empty_store_url, services.store)
@@ -97,11 +97,11 @@ def test_members_become_healthy_and_exit_cleanly_when_they_are_terminated(
     assert not healthy(env)
     assert healthy(env | {"ROTA_METRICS": ""})
     names = [name for name in commands() if name != "migrate"]
-    with running(names, env, tmp_path) as members:
-        assert process.wait_until(lambda: live_members(env) == len(names), BOUND, every=0.5)
+    with running(names, env, tmp_path) as nodes:
+        assert process.wait_until(lambda: live_nodes(env) == len(names), BOUND, every=0.5)
         assert healthy(env)
         assert healthy(env | {"ROTA_METRICS": env["ROTA_METRICS"].removeprefix("127.0.0.1")})
-        for member in members.values():
-            member.send_signal(signal.SIGTERM)
-        assert {name: member.wait(BOUND) for name, member in members.items()} == dict.fromkeys(names, 0)
+        for node in nodes.values():
+            node.send_signal(signal.SIGTERM)
+        assert {name: node.wait(BOUND) for name, node in nodes.items()} == dict.fromkeys(names, 0)
     assert not healthy(env)

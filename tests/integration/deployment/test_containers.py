@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 ROOT = Path(__file__).resolve().parents[3]
 GUIDES = ROOT / "docs" / "guides"
 IMAGE = "rota-test"
-MEMBERS = ["scheduler-1", "scheduler-2", "worker-1", "worker-2"]
+NODES = ["scheduler-1", "scheduler-2", "worker-1", "worker-2"]
 
 # One process runs all these tests, because they share the stack.
 pytestmark = [pytest.mark.xdist_group("containers"), pytest.mark.usefixtures("engine")]
@@ -51,17 +51,17 @@ class Stack(DockerCompose):
     def exec(self, service: str, *command: str) -> str:
         return self.exec_in_container(list(command), service)[0]
 
-    def members(self) -> int:
-        """Counts the live members."""
+    def nodes(self) -> int:
+        """Counts the live nodes."""
         found = json.loads(self.exec("scheduler-1", "rota", "status", "--json"))["members"]
-        return len([member for member in found if member["state"] == "live"])
+        return len([node for node in found if node["state"] == "live"])
 
     def inspect(self, service: str) -> dict:
         (container,) = self.run("ps", "--all", "--quiet", service).split()
         return json.loads(docker("inspect", container))[0]
 
     def answers(self, service: str, path: str) -> int:
-        """The status with which a member answers a health check."""
+        """The status with which a node answers a health check."""
         script = f"import http.client as h; c = h.HTTPConnection('127.0.0.1', 9464); c.request('GET', '{path}'); print(c.getresponse().status)"
         return int(self.exec(service, "python", "-c", script))
 
@@ -83,38 +83,38 @@ def stack(engine: None) -> Iterator[Stack]:
         found = Stack(ROOT, "compose/compose.yaml", build=True)
         found.stop()  # a killed test run may have left it
         with found:
-            assert process.wait_until(lambda: found.members() == len(MEMBERS), BOUND, every=1)
+            assert process.wait_until(lambda: found.nodes() == len(NODES), BOUND, every=1)
             yield found
 
 
-def test_members_run_jobs_as_an_ordinary_user(stack):
+def test_nodes_run_jobs_as_an_ordinary_user(stack):
     assert stack.exec("worker-1", "id", "-u") == "10001\n"
     stack.exec("worker-1", "rota", "submit", "effect", "--args", '{"key": "first"}', "--wait", "60s")
 
 
-def test_no_member_is_an_administrator(stack):
+def test_no_node_is_an_administrator(stack):
     roles = "select distinct usename, usesuper from pg_stat_activity join pg_user using (usename) where application_name ~ '^rota'"
     assert set(stack.exec("postgres", "psql", "-U", "rota", "-Atc", roles).split()) == {"rota_owner|f", "rota_worker|f"}
     assert set(stack.exec("rabbitmq", "rabbitmqctl", "list_connections", "--silent", "user").split()) == {"rota_member"}
     assert "rota_member\t[]" in stack.exec("rabbitmq", "rabbitmqctl", "list_users")
 
 
-def test_all_members_have_one_image_without_settings_of_a_deployment(stack):
-    (image,) = {stack.inspect(member)["Image"] for member in MEMBERS}
+def test_all_nodes_have_one_image_without_settings_of_a_deployment(stack):
+    (image,) = {stack.inspect(node)["Image"] for node in NODES}
     variables = {each.partition("=")[0] for each in json.loads(docker("image", "inspect", image))[0]["Config"]["Env"]}
     assert {name for name in variables if name.startswith("ROTA_")} == {"ROTA_APP", "ROTA_METRICS"}
 
 
-def test_no_member_is_restarted_while_postgres_is_away(stack):
+def test_no_node_is_restarted_while_postgres_is_away(stack):
     check = stack.inspect("worker-1")["Config"]["Healthcheck"]["Test"][1]
-    before = [stack.inspect(member)["State"]["StartedAt"] for member in MEMBERS]
+    before = [stack.inspect(node)["State"]["StartedAt"] for node in NODES]
     stack.run("stop", "postgres")
-    assert process.wait_until(lambda: {stack.answers(each, "/ready") for each in MEMBERS} == {503}, BOUND, every=1)
-    for member in MEMBERS:
-        stack.exec(member, "sh", "-c", check)  # raises an error unless it exits with 0
+    assert process.wait_until(lambda: {stack.answers(each, "/ready") for each in NODES} == {503}, BOUND, every=1)
+    for node in NODES:
+        stack.exec(node, "sh", "-c", check)  # raises an error unless it exits with 0
     stack.run("start", "postgres")
-    assert process.wait_until(lambda: {stack.answers(each, "/ready") for each in MEMBERS} == {200}, BOUND, every=1)
-    assert [stack.inspect(member)["State"]["StartedAt"] for member in MEMBERS] == before
+    assert process.wait_until(lambda: {stack.answers(each, "/ready") for each in NODES} == {200}, BOUND, every=1)
+    assert [stack.inspect(node)["State"]["StartedAt"] for node in NODES] == before
 
 
 def test_a_stopped_worker_finishes_its_run_first(stack):
@@ -152,8 +152,8 @@ def test_an_app_runs_in_an_image_that_is_built_as_the_guide_says(stack, tmp_path
     (tmp_path / "rota.env").write_text(
         "".join(f"{name}={stack.exec('scheduler-1', 'printenv', name)}" for name in names)
     )
-    # The stack has its own members. With a namespace of their own, the new ones would need another database.
-    stack.run("stop", *MEMBERS)
+    # The stack has its own nodes. With a namespace of their own, the new ones would need another database.
+    stack.run("stop", *NODES)
     label = f"{IMAGE}-guide"
     build = build.replace("--tag rota ", f"--tag {IMAGE}-base ")
     commands = commands.replace("billing", f"{IMAGE}-billing").replace(
@@ -171,7 +171,7 @@ def test_an_app_runs_in_an_image_that_is_built_as_the_guide_says(stack, tmp_path
     finally:
         if left := docker("ps", "--all", "--quiet", "--filter", f"label={label}").split():
             docker("rm", "--force", *left)
-        stack.run("start", *MEMBERS)
+        stack.run("start", *NODES)
 
 
 def test_the_shared_servers_accept_any_password(engine, tmp_path, monkeypatch):
@@ -192,7 +192,7 @@ def test_the_shared_servers_accept_any_password(engine, tmp_path, monkeypatch):
         assert servers.status() == {}
 
 
-def test_the_guides_test_of_real_members_passes(engine, tmp_path):
+def test_the_guides_test_of_real_nodes_passes(engine, tmp_path):
     for block in blocks("testing.md", "python"):
         if name := re.match(r"# (billing|test_members)\.py\n", block):
             (tmp_path / f"{name[1]}.py").write_text(block)

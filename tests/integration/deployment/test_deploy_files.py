@@ -27,7 +27,7 @@ def commands():
 
 
 @pytest.mark.tier("long")
-def test_members_are_live_but_not_ready_while_postgres_is_away(make_postgres, broker_url, tmp_path):
+def test_nodes_are_live_but_not_ready_while_postgres_is_away(make_postgres, broker_url, tmp_path):
     server, ports = make_postgres(), [process.free_port() for _ in range(3)]
     known = commands()
     migrate_with_roles(server.url)
@@ -49,7 +49,7 @@ def test_members_are_live_but_not_ready_while_postgres_is_away(make_postgres, br
         assert answers("live") == [200] * 3
         server.start()
         fleet.until("readiness after the outage", lambda: answers("ready") == [200] * 3)
-        assert [member.poll() for member in fleet.members] == [None] * 3
-        for member in fleet.members:
-            member.terminate()
-        assert [member.wait(BOUND) for member in fleet.members] == [0] * 3
+        assert [node.poll() for node in fleet.nodes] == [None] * 3
+        for node in fleet.nodes:
+            node.terminate()
+        assert [node.wait(BOUND) for node in fleet.nodes] == [0] * 3

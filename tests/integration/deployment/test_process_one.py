@@ -1,4 +1,4 @@
-"""Members in a container: as its process 1, and with suspects that could exceed its memory limit."""
+"""Nodes in a container: as its process 1, and with suspects that could exceed its memory limit."""
 
 import os
 import signal

@@ -9,7 +9,7 @@ from pathlib import Path
 import psycopg
 import pytest
 from rota.cli.commands.doctor import examine
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 from rota.sched.store import open_store
 from rota.sched.store.postgres.create_history_days import make_days
 from rota.sched.store.transaction import transaction
@@ -29,9 +29,9 @@ def checks(url, name):
 
 def make_day(url, day):
     store = open_store(url)
-    link = store.link("test")
-    link.run(transaction()(make_days)(day, day))
-    link.close()
+    connection = store.connection("test")
+    connection.run(transaction()(make_days)(day, day))
+    connection.close()
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import psycopg
 import pytest
 from rota import App, Client
 from rota.cli.commands.doctor import examine
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 from rota.sched.store import open_store
 
 from tests import forks, trust
@@ -97,7 +97,7 @@ def test_a_worker_cannot_give_itself_rights_over_other_users(store_url):
         db.execute("insert into rota.access select * from rota.access")
 
 
-def test_the_members_in_these_tests_have_the_documented_roles(fleet):
+def test_the_nodes_in_these_tests_have_the_documented_roles(fleet):
     fleet.until_connected()
     found = fleet.db.execute(
         "select distinct rolname, rolsuper or rolcreatedb or rolcreaterole from pg_stat_activity join pg_roles on oid = usesysid"

@@ -214,7 +214,7 @@ def test_it_ends_with_an_error_and_stores_no_schedule_if_its_worker_cannot_start
 
 
 @pytest.mark.tier("long")
-def test_it_uses_rabbitmq_and_several_processes_and_ends_if_the_members_use_another_broker(shop, broker_url):
+def test_it_uses_rabbitmq_and_several_processes_and_ends_if_the_nodes_use_another_broker(shop, broker_url):
     process = started(shop, "--processes", "2", ROTA_BROKER=broker_url)
     shop.until("two workers", lambda: len(workers_of(shop, process)) == 2)
     assert "pong" in shop.rota("submit", "ping", "--wait", "2m")

@@ -109,7 +109,7 @@ async def submit_over(url):
         await client.submit(Call("noop", {}))
 
 
-def test_all_connections_of_members_work_with_tls_and_others_are_refused(servers, tmp_path):
+def test_all_connections_of_nodes_work_with_tls_and_others_are_refused(servers, tmp_path):
     with fleet_on(servers.store, servers.broker, tmp_path) as fleet:
         for kind in ("scheduler", "worker"):  # the certificate must name the role
             fleet.start(kind, "--store", fleet.env_of(kind)["ROTA_STORE"].replace("/client.", f"/{kind}."))

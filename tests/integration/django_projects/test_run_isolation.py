@@ -11,8 +11,8 @@ from unittest.mock import Mock
 
 import pytest
 from rota import App, Client, RunFailed, Submission, UsageError
-from rota.sched.member.settings import Settings
 from rota.sched.model.job import Call
+from rota.sched.node.settings import Settings
 from rota.workers.service import Worker
 
 from tests.integration.conftest import Fleet
@@ -36,7 +36,7 @@ def call(kind, *, fails=False):
 
 
 @pytest.fixture
-def members(store_url, broker_url, tmp_path):
+def nodes(store_url, broker_url, tmp_path):
     with closing(Fleet(store_url, broker_url, tmp_path)) as fleet, Client.open(store_url) as fleet.client:
         fleet.env["PYTHONPATH"] = str(Path(__file__).parent)
         fleet.start("scheduler")
@@ -44,16 +44,16 @@ def members(store_url, broker_url, tmp_path):
 
 
 @pytest.mark.tier("long")
-def test_200_runs_of_20_tenants_find_only_what_they_have_set(members, tmp_path):
-    client, events, till = members.client, tmp_path / "events", Till(tmp_path, members.store)
+def test_200_runs_of_20_tenants_find_only_what_they_have_set(nodes, tmp_path):
+    client, events, till = nodes.client, tmp_path / "events", Till(tmp_path, nodes.store)
     (tmp_path / "kept.py").write_text(SETTINGS)
     more = {
         "DJANGO_SETTINGS_MODULE": "kept",
         "PYTHONPATH": f"{tmp_path}:{till.env['PYTHONPATH']}",
         "EVENTS": str(events),
     }
-    members.program, members.env = (*DJANGO, "rota"), members.env | till.env | more
-    members.start("worker", "--concurrency", "4")
+    nodes.program, nodes.env = (*DJANGO, "rota"), nodes.env | till.env | more
+    nodes.start("worker", "--concurrency", "4")
 
     # Processes come last, because each has a connection of its own.
     for kinds, number, most in ((("in_thread", "in_task", "as_task"), 160, 4), (("in_process",), 40, 8)):
@@ -76,7 +76,7 @@ def test_200_runs_of_20_tenants_find_only_what_they_have_set(members, tmp_path):
     def deaths():
         return [json.loads(line) for line in events.read_text().split("\n")[:-1]] if events.exists() else []
 
-    members.until("the events", lambda: len(deaths()) == len(KINDS))
+    nodes.until("the events", lambda: len(deaths()) == len(KINDS))
     seen = [
         (
             event["user"]["id"],
@@ -88,35 +88,35 @@ def test_200_runs_of_20_tenants_find_only_what_they_have_set(members, tmp_path):
 
 
 @pytest.mark.tier("long")
-def test_a_pool_of_django_gets_its_connections_back_without_a_trace(members, tmp_path):
-    till, pool = Till(tmp_path, members.store), 'DATABASES["default"]["OPTIONS"]["pool"] = {"min_size": 1}'
+def test_a_pool_of_django_gets_its_connections_back_without_a_trace(nodes, tmp_path):
+    till, pool = Till(tmp_path, nodes.store), 'DATABASES["default"]["OPTIONS"]["pool"] = {"min_size": 1}'
     (tmp_path / "pooled.py").write_text(SETTINGS.replace("600", "0") + pool)
     more = {"DJANGO_SETTINGS_MODULE": "pooled", "PYTHONPATH": f"{tmp_path}:{till.env['PYTHONPATH']}"}
-    members.program, members.env = (*DJANGO, "rota"), members.env | till.env | more
-    members.start("worker")
+    nodes.program, nodes.env = (*DJANGO, "rota"), nodes.env | till.env | more
+    nodes.start("worker")
     for kind in ("in_helper", "in_task", "in_thread", *["in_own_thread"] * 3, "in_helper"):
-        before, *_ = members.client.wait(members.client.submit(call(kind), tenant="t1"), BOUND)
+        before, *_ = nodes.client.wait(nodes.client.submit(call(kind), tenant="t1"), BOUND)
         assert before[:2] == [None, None]
 
 
 @pytest.mark.tier("long")
-def test_threads_that_hang_stall_nobody_and_are_reported(members):
-    client, worker = members.client, members.start("worker", "hanging_app:app", "hanging_app:other")
+def test_threads_that_hang_stall_nobody_and_are_reported(nodes):
+    client, worker = nodes.client, nodes.start("worker", "hanging_app:app", "hanging_app:other")
     with pytest.raises(RunFailed, match="timeout"):
         client.wait(client.submit(Call("hangs", {}, "hanging")), BOUND)
     for _, name in product(range(2), ("hanging", "other")):
         assert client.wait(client.submit(Call("work", {}, name)), BOUND) == name
-    members.until("the report", lambda: list(client.status().degraded) == ["stuck_threads"])
+    nodes.until("the report", lambda: list(client.status().degraded) == ["stuck_threads"])
     worker.terminate()
     assert worker.wait(BOUND) == 0
 
 
-def test_a_worker_exits_although_a_pool_of_the_app_hangs(members):
-    worker = members.start("worker", "hanging_app:app", "--drain-timeout", "1s")
-    members.client.wait(members.client.submit(Call("leaves_a_thread", {}, "hanging")), BOUND)
+def test_a_worker_exits_although_a_pool_of_the_app_hangs(nodes):
+    worker = nodes.start("worker", "hanging_app:app", "--drain-timeout", "1s")
+    nodes.client.wait(nodes.client.submit(Call("leaves_a_thread", {}, "hanging")), BOUND)
     worker.terminate()
     assert worker.wait(BOUND) == 0
-    assert "without waiting any longer" in members.log_of(worker)
+    assert "without waiting any longer" in nodes.log_of(worker)
 
 
 @pytest.mark.parametrize("module", ["gevent.monkey", "eventlet.patcher"])

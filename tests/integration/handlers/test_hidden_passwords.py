@@ -1,4 +1,4 @@
-"""Members hide their environment, with the passwords of store and broker, from the commands that they run."""
+"""Nodes hide their environment, with the passwords of store and broker, from the commands that they run."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_a_command_cannot_read_the_environment_of_its_worker(store_url, broker_u
         fleet.start("scheduler")
         worker = [*AS_USER, ROTA, "worker", "hidden:app", "--processes", processes]
         env = {**fleet.env, "PYTHONPATH": str(tmp_path), "ROTA_STORE": trust.as_role("worker", store_url)}
-        fleet.members.append(subprocess.Popen(worker, env=env))
+        fleet.nodes.append(subprocess.Popen(worker, env=env))
         fleet.until_working()
         jobs = [client.submit(Call(name, {"command": SPY}, "hidden")).id for name in ("plain", "isolated")]
         outputs = (

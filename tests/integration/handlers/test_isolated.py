@@ -17,9 +17,9 @@ from unittest.mock import Mock
 import pytest
 from rota import Client
 from rota.sched.base.ids import RunKey
-from rota.sched.member.settings import Settings
 from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import policy
+from rota.sched.node.settings import Settings
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.concurrency import programs
@@ -415,39 +415,39 @@ async def test_an_app_that_cannot_be_loaded_fails_the_attempt_and_delays_the_nex
         assert await result(found, "echo", value=1) == 1
 
 
-def effects(house):
-    return house.sql("select count(*)::int from isolated_effect")[0][0]
+def effects(cluster):
+    return cluster.sql("select count(*)::int from isolated_effect")[0][0]
 
 
 @pytest.mark.parametrize("name", ["effect", "effect_later"])
-async def test_a_transaction_in_the_process_completes_the_run_and_the_worker_knows_it(house, store_url, name):
-    house.sql(isolated_app.TABLE)
-    *_, begun = house.started()
+async def test_a_transaction_in_the_process_completes_the_run_and_the_worker_knows_it(cluster, store_url, name):
+    cluster.sql(isolated_app.TABLE)
+    *_, begun = cluster.started()
     attempt = attempt_of(name, begun=begun, key="k")
     async with pool(store_url) as found:
         assert (await found.run(attempt)).kind == "succeeded"
     assert attempt.completed
-    assert effects(house) == 1
-    assert house.sql("select outcome from rota.history") == [("succeeded",)]
+    assert effects(cluster) == 1
+    assert cluster.sql("select outcome from rota.history") == [("succeeded",)]
 
 
 @pytest.mark.tier("core")
 @pytest.mark.parametrize(("when", "count"), [("before the commit", 0), ("after the block", 0), ("after the commit", 1)])
-async def test_the_worker_knows_whether_a_dead_process_had_committed(house, store_url, when, count):
-    house.sql(isolated_app.TABLE)
-    *_, begun = house.started()
+async def test_the_worker_knows_whether_a_dead_process_had_committed(cluster, store_url, when, count):
+    cluster.sql(isolated_app.TABLE)
+    *_, begun = cluster.started()
     attempt = attempt_of("effect", begun=begun, key="k", dies=when)
     async with pool(store_url) as found:
         with pytest.raises(ProcessDied):
             await found.run(attempt)
     assert attempt.completed == (count == 1)
-    assert effects(house) == count
+    assert effects(cluster) == count
 
 
 @pytest.mark.tier("long")
-async def test_a_run_that_commits_before_its_timeout_is_completed(house, store_url):
-    house.sql(isolated_app.TABLE)
-    *_, begun = house.started()
+async def test_a_run_that_commits_before_its_timeout_is_completed(cluster, store_url):
+    cluster.sql(isolated_app.TABLE)
+    *_, begun = cluster.started()
     attempt = attempt_of("effect", begun=begun, timeout=8, key="k", dies="hangs after the commit")
     async with pool(store_url) as found:
         with pytest.raises(TimeoutError) as caught:
@@ -455,27 +455,27 @@ async def test_a_run_that_commits_before_its_timeout_is_completed(house, store_u
     assert judge(attempt, None, caught.value, 0.5).kind == "succeeded"
 
 
-async def test_progress_and_checkpoints_outlive_the_process(house, store_url):
-    *_, begun = house.started()
+async def test_progress_and_checkpoints_outlive_the_process(cluster, store_url):
+    *_, begun = cluster.started()
     attempt = attempt_of("steps", begun=begun)
     async with pool(store_url) as found:
         with pytest.raises(ProcessDied):
             await found.run(attempt)
         assert json.loads(attempt.progress) == {"fraction": 0.5, "note": "half"}
-        ((kept,),) = house.sql("select checkpoint::text from rota.run")
+        ((kept,),) = cluster.sql("select checkpoint::text from rota.run")
         again = attempt_of("steps", begun=begun)
         again.checkpoint = kept
         assert json.loads((await found.run(again)).result) == {"page": 1}
 
 
-async def test_a_superseded_attempt_is_reported_to_the_worker(house, store_url):
-    house.sql(isolated_app.TABLE)
-    *_, begun = house.started()
+async def test_a_superseded_attempt_is_reported_to_the_worker(cluster, store_url):
+    cluster.sql(isolated_app.TABLE)
+    *_, begun = cluster.started()
     attempt = attempt_of("effect", begun=begun._replace(fence=begun.fence + 1), key="k")
     async with pool(store_url) as found:
         assert (await found.run(attempt)).kind == "release"
     assert attempt.superseded
-    assert effects(house) == 0
+    assert effects(cluster) == 0
 
 
 class IsolatedFleet(Fleet):
@@ -501,7 +501,7 @@ class IsolatedFleet(Fleet):
 
 
 @pytest.fixture
-def members(store_url, broker_url, tmp_path):
+def nodes(store_url, broker_url, tmp_path):
     """One scheduler and one worker of isolated handlers."""
     with closing(IsolatedFleet(store_url, broker_url, tmp_path)) as found:
         found.start("scheduler")
@@ -511,72 +511,70 @@ def members(store_url, broker_url, tmp_path):
 
 
 @pytest.mark.tier("long")
-def test_a_worker_runs_isolated_handlers_next_to_others(members, tmp_path):
-    jobs = [members.submit("echo", value=1), members.submit("echo_later", value=1), members.submit("not_isolated")]
-    printing = members.submit("where", text="printed in the process")
-    effect = members.submit("effect", key="k", dies="after the commit")
-    again = members.submit("effect", key="a", dies="after the block")
-    late = members.submit("late", way="C", pid_file=str(tmp_path / "pids"))
+def test_a_worker_runs_isolated_handlers_next_to_others(nodes, tmp_path):
+    jobs = [nodes.submit("echo", value=1), nodes.submit("echo_later", value=1), nodes.submit("not_isolated")]
+    printing = nodes.submit("where", text="printed in the process")
+    effect = nodes.submit("effect", key="k", dies="after the commit")
+    again = nodes.submit("effect", key="a", dies="after the block")
+    late = nodes.submit("late", way="C", pid_file=str(tmp_path / "pids"))
     for job in (*jobs, printing, effect, again):
-        members.until("the end", lambda job=job: members.ended(job))
-        assert members.ended(job)[0] == "succeeded"
+        nodes.until("the end", lambda job=job: nodes.ended(job))
+        assert nodes.ended(job)[0] == "succeeded"
     death = "select reason from rota.dead where job_id = %s and attempt = 1"
-    large = members.submit("large", size=2**20)
-    assert "it has 1048578 bytes" in members.until("the death of a large job", lambda: members.value(death, large))
-    assert "printed in the process\n" in members.log_of(members.worker)
-    assert (members.ended(effect)[1], members.ended(again)[1]) == (1, 2)
-    assert members.value("select count(*) from isolated_effect") == 2
-    members.until(
-        "the hanging run to die", lambda: members.value("select count(*) from rota.dead where job_id = %s", late)
-    )
+    large = nodes.submit("large", size=2**20)
+    assert "it has 1048578 bytes" in nodes.until("the death of a large job", lambda: nodes.value(death, large))
+    assert "printed in the process\n" in nodes.log_of(nodes.worker)
+    assert (nodes.ended(effect)[1], nodes.ended(again)[1]) == (1, 2)
+    assert nodes.value("select count(*) from isolated_effect") == 2
+    nodes.until("the hanging run to die", lambda: nodes.value("select count(*) from rota.dead where job_id = %s", late))
     reason = "its only attempt failed with TimeoutError: attempt 1 did not end within its timeout of 5s: its process was killed"
-    assert members.value(death, late) == reason
-    assert end_soon(*members.pids(tmp_path / "pids"))
+    assert nodes.value(death, late) == reason
+    assert end_soon(*nodes.pids(tmp_path / "pids"))
 
 
 @pytest.mark.tier("long")
-def test_hanging_processes_end_when_their_worker_is_killed(members, tmp_path):
+def test_hanging_processes_end_when_their_worker_is_killed(nodes, tmp_path):
     for way in ("C", "program", "sleep"):
-        members.submit("hangs", way=way, pid_file=str(tmp_path / way))
-    members.submit("rota_command", command=f"echo $$ > {tmp_path}/command; exec sleep 300")
-    pids = [pid for way in ("C", "program", "sleep", "command") for pid in members.pids(tmp_path / way)]
+        nodes.submit("hangs", way=way, pid_file=str(tmp_path / way))
+    nodes.submit("rota_command", command=f"echo $$ > {tmp_path}/command; exec sleep 300")
+    pids = [pid for way in ("C", "program", "sleep", "command") for pid in nodes.pids(tmp_path / way)]
     assert len(pids) == 5
-    members.worker.kill()
-    members.until("all to be gone", lambda: gone(*pids))
+    nodes.worker.kill()
+    nodes.until("all to be gone", lambda: gone(*pids))
 
 
-def test_a_cancel_kills_the_process_of_a_running_handler(members, tmp_path):
-    job = members.submit("hangs", way="C", pid_file=str(tmp_path / "pids"))
-    pids = members.pids(tmp_path / "pids")
-    members.rota("cancel", job, "--running")
-    members.until("the run to end", lambda: members.ended(job))
-    assert members.ended(job)[0] == "cancelled"
+def test_a_cancel_kills_the_process_of_a_running_handler(nodes, tmp_path):
+    job = nodes.submit("hangs", way="C", pid_file=str(tmp_path / "pids"))
+    pids = nodes.pids(tmp_path / "pids")
+    nodes.rota("cancel", job, "--running")
+    nodes.until("the run to end", lambda: nodes.ended(job))
+    assert nodes.ended(job)[0] == "cancelled"
     assert end_soon(*pids)
 
 
-def test_a_drain_waits_for_runs_that_end_in_time_and_returns_the_others(members, tmp_path):
-    ends = members.submit("waits", gate=str(tmp_path / "gate"))
-    hangs = members.submit("hangs", way="program", pid_file=str(tmp_path / "pids"))
-    pids = members.pids(tmp_path / "pids")
-    members.until("both to run", lambda: members.running_on(members.worker) == 2)
+def test_a_drain_waits_for_runs_that_end_in_time_and_returns_the_others(nodes, tmp_path):
+    ends = nodes.submit("waits", gate=str(tmp_path / "gate"))
+    hangs = nodes.submit("hangs", way="program", pid_file=str(tmp_path / "pids"))
+    pids = nodes.pids(tmp_path / "pids")
+    nodes.until("both to run", lambda: nodes.running_on(nodes.worker) == 2)
     os.kill(pids[0], signal.SIGTERM)  # a service manager signals all processes
-    members.worker.terminate()
+    nodes.worker.terminate()
     (tmp_path / "gate").touch()
-    members.until("the end of one", lambda: members.ended(ends))
-    assert members.worker.wait(BOUND) == 0
-    assert members.ended(ends)[:3] == ("succeeded", 1, "through")
+    nodes.until("the end of one", lambda: nodes.ended(ends))
+    assert nodes.worker.wait(BOUND) == 0
+    assert nodes.ended(ends)[:3] == ("succeeded", 1, "through")
     assert end_soon(*pids)
-    found = members.db.execute("select state, attempt, losses from rota.run where job_id = %s", [hangs]).fetchone()
+    found = nodes.db.execute("select state, attempt, losses from rota.run where job_id = %s", [hangs]).fetchone()
     assert found == ("waiting", 0, 0)
 
 
-def test_the_end_of_a_membership_kills_its_running_processes(members, tmp_path):
-    members.submit("hangs", way="C", pid_file=str(tmp_path / "pids"))
-    pids = members.pids(tmp_path / "pids")
-    members.freeze(members.worker)
-    members.worker.send_signal(signal.SIGCONT)
-    members.until("the processes to be gone", lambda: gone(*pids))
-    assert members.worker.poll() is None
+def test_the_end_of_a_membership_kills_its_running_processes(nodes, tmp_path):
+    nodes.submit("hangs", way="C", pid_file=str(tmp_path / "pids"))
+    pids = nodes.pids(tmp_path / "pids")
+    nodes.freeze(nodes.worker)
+    nodes.worker.send_signal(signal.SIGCONT)
+    nodes.until("the processes to be gone", lambda: gone(*pids))
+    assert nodes.worker.poll() is None
 
 
 async def test_a_process_that_is_starting_survives_the_signal_for_the_workers_group(monkeypatch):

@@ -1,4 +1,4 @@
-"""Metrics and health of members and of the console, as Prometheus and supervisors read them."""
+"""Metrics and health of nodes and of the console, as Prometheus and supervisors read them."""
 
 from __future__ import annotations
 
@@ -44,12 +44,12 @@ def test_dashboard_and_alerts_use_only_metrics_that_exist(store_url, broker_url,
             client.submit_many([Call("noop", {}, "demo")] * 50)
         following = fleet.until("a port", lambda: re.search(r"health are at http://[\d.]+:(\d+)", fleet.log_of(worker)))
         assert port < int(following[1]) < port + 100  # another test may have the very next one
-        members = [f"http://127.0.0.1:{each}" for each in (port, following[1])]
-        fleet.until("all runs", lambda: 'outcome="succeeded"} 50.0' in read(f"{members[1]}/metrics")[1])
-        texts = [read(f"{each}/metrics")[1] for each in members]
+        nodes = [f"http://127.0.0.1:{each}" for each in (port, following[1])]
+        fleet.until("all runs", lambda: 'outcome="succeeded"} 50.0' in read(f"{nodes[1]}/metrics")[1])
+        texts = [read(f"{each}/metrics")[1] for each in nodes]
         assert 'rota_start_seconds_bucket{kind="worker",le="+Inf"} 50.0' in texts[1]
         assert "rota_run_seconds_sum" in texts[1]
-        fleet.until("readiness", lambda: {read(f"{each}/ready")[0] for each in members} == {200})
+        fleet.until("readiness", lambda: {read(f"{each}/ready")[0] for each in nodes} == {200})
         with console_of(fleet) as console:
             texts.append(read(f"{console.url}/metrics")[1])
             assert read(f"{console.url}/ready") == (200, "ok\n")
@@ -63,12 +63,12 @@ def test_dashboard_and_alerts_use_only_metrics_that_exist(store_url, broker_url,
             assert name in names | exact, name
         worker.send_signal(signal.SIGSTOP)
         scheduler.send_signal(signal.SIGCONT)
-        assert read(f"{members[0]}/live") == (200, "ok\n")
-        assert read(f"{members[0]}/nothing")[0] == 404
+        assert read(f"{nodes[0]}/live") == (200, "ok\n")
+        assert read(f"{nodes[0]}/nothing")[0] == 404
 
 
 @pytest.mark.tier("long")
-def test_while_the_store_is_away_members_are_not_ready_but_need_no_restart(make_postgres, broker_url, tmp_path):
+def test_while_the_store_is_away_nodes_are_not_ready_but_need_no_restart(make_postgres, broker_url, tmp_path):
     database = make_postgres()
     migrate_with_roles(database.url)
     with fleet_on(database.url, broker_url, tmp_path) as fleet:

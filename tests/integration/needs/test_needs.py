@@ -36,7 +36,7 @@ def test_a_batch_grows_survives_its_scheduler_and_continues_after_a_redrive(flee
     last = client.submit(total.call(), needs=[part.call(100, more=3), *map(part.call, range(20))])
     after_it = client.submit(isolated.call(), needs=[last])
     fleet.until("the others", lambda: client.explain(last.id)[0].text == "It waits for 1 of 24 jobs; one is dead.")
-    fleet.members[0].kill()
+    fleet.nodes[0].kill()
     fleet.db.execute("delete from demo_effect")
     fleet.rota(*client.explain(after_it.id)[1].remedy.split()[1:])
     fleet.start("scheduler")

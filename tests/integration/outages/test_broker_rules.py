@@ -1,4 +1,4 @@
-"""Members under a broker's policies and a store's refusals: they go on by themselves, or say why they cannot."""
+"""Nodes under a broker's policies and a store's refusals: they go on by themselves, or say why they cannot."""
 
 import signal
 import socket
@@ -15,23 +15,23 @@ from tests.broker.test_rules import rule
 from tests.integration.conftest import fleet_on
 
 
-def test_members_declare_again_what_has_vanished(store_url, broker_url, management, tmp_path):
+def test_nodes_declare_again_what_has_vanished(store_url, broker_url, management, tmp_path):
     with fleet_on(store_url, broker_url, tmp_path) as fleet, Client.open(store_url) as client:
         fleet.env["ROTA_RECONCILE_AFTER"] = "1h"
-        members = [fleet.start("scheduler"), fleet.start("worker")]
+        nodes = [fleet.start("scheduler"), fleet.start("worker")]
         fleet.until_working()
         fleet.until_connected()
-        for member in members:  # RabbitMQ 3.10 breaks if a queue is declared while it is being deleted
-            member.send_signal(signal.SIGSTOP)
+        for node in nodes:  # RabbitMQ 3.10 breaks if a queue is declared while it is being deleted
+            node.send_signal(signal.SIGSTOP)
         for name in [rung(k) for k in range(3)]:
             management.delete(f"{path(broker_url, 'queues')}/{name}")
         for name in (JOBS, DELAY_DUE, rung(RUNGS - 1)):
             management.delete(f"{path(broker_url, 'exchanges')}/{name}")
-        for member in members:
-            member.send_signal(signal.SIGCONT)
+        for node in nodes:
+            node.send_signal(signal.SIGCONT)
         client.submit(flaky_effect.call(key="retry", times=1))
         fleet.until("the retry", lambda: fleet.effects("retry"))
-        assert [member.poll() for member in members] == [None, None]
+        assert [node.poll() for node in nodes] == [None, None]
 
 
 def ready(port):

@@ -48,9 +48,9 @@ def test_each_late_run_is_reported_once_and_no_punctual_one_is(store_url, broker
         return [job for (job,) in fleet.db.execute(sql, [late])]
 
     def supervised(sql):
-        """Restarts the members that have lost their connection while they started, and so have exited."""
-        for kind, members in crew.items():
-            members[:] = [each if each.poll() is None else fleet.start(kind) for each in members]
+        """Restarts the nodes that have lost their connection while they started, and so have exited."""
+        for kind, nodes in crew.items():
+            nodes[:] = [each if each.poll() is None else fleet.start(kind) for each in nodes]
         return fleet.value(sql)
 
     with closing(Fleet(store_url, broker_url, tmp_path)) as fleet, Client.open(store_url) as client:

@@ -1,4 +1,4 @@
-"""Backs up a store while its members run, and restores it into a new database, with the commands of docs/guides/deploying.md."""
+"""Backs up a store while its nodes run, and restores it into a new database, with the commands of docs/guides/deploying.md."""
 
 from __future__ import annotations
 
@@ -44,9 +44,9 @@ def run(commands, folder, **settings):
     return subprocess.run(["bash", "-euc", commands], cwd=folder, env=env, capture_output=True, text=True, check=False)
 
 
-def end(fleet, member):
-    member.send_signal(signal.SIGTERM)
-    assert member.wait(BOUND) == 0, fleet.tail()
+def end(fleet, node):
+    node.send_signal(signal.SIGTERM)
+    assert node.wait(BOUND) == 0, fleet.tail()
 
 
 def submit(fleet, *keys):
@@ -58,7 +58,7 @@ def submit(fleet, *keys):
 def test_a_restored_store_runs_each_job_of_the_backup_once_and_ignores_newer_messages(
     fleet, store_url, restored_url, tmp_path
 ):
-    scheduler, worker = fleet.members
+    scheduler, worker = fleet.nodes
     submit(fleet, "ended")
     fleet.until("its effect", lambda: fleet.effects("ended"))
     fleet.rota("pause", "--queue", "demo")

@@ -115,7 +115,7 @@ def broker(request):
 def test_each_connection_of_a_running_fleet_is_replaced_when_it_falls_silent(store_url, broker, tmp_path):
     with silent_fleet(store_url, broker, tmp_path) as silent:
         fleet, done = silent.fleet, set()
-        members = [silent.start(kind) for kind in KINDS]
+        nodes = [silent.start(kind) for kind in KINDS]
         fleet.until_working()
         with traffic(silent) as ended:
             fleet.until("the console and a round of jobs", lambda: silent.ready("web") and ended())
@@ -126,7 +126,7 @@ def test_each_connection_of_a_running_fleet_is_replaced_when_it_falls_silent(sto
                 count = len(ended())
                 fleet.until(f"jobs after {name}", lambda count=count: len(ended()) > count)
         assert {key: fleet.effects(key) for key in ended()} == dict.fromkeys(ended(), 1)
-        assert [member.poll() for member in members] == [None] * len(KINDS)
+        assert [node.poll() for node in nodes] == [None] * len(KINDS)
     names = {f"{who}: {name}" for who, _, name in done}
     assert names >= {
         "worker: rota writes",
@@ -169,11 +169,11 @@ def test_each_kind_of_process_ends_after_sigterm_although_no_server_answers(stor
     with silent_fleet(store_url, broker, tmp_path) as silent:
         fleet = silent.fleet
         fleet.env["ROTA_DRAIN_TIMEOUT"] = "1"
-        members = [silent.start(kind) for kind in KINDS]
+        nodes = [silent.start(kind) for kind in KINDS]
         fleet.until("readiness", lambda: all(silent.ready(kind) == (200, "ok\n") for kind in KINDS))
         for relay in silent.relays.values():
             relay.hold()
-        for member in members:
-            member.send_signal(signal.SIGTERM)
-        assert [member.wait(BOUND) for member in members] == [0] * len(KINDS)
-        assert all("exiting without waiting any longer" in fleet.log_of(member) for member in members[:2])
+        for node in nodes:
+            node.send_signal(signal.SIGTERM)
+        assert [node.wait(BOUND) for node in nodes] == [0] * len(KINDS)
+        assert all("exiting without waiting any longer" in fleet.log_of(node) for node in nodes[:2])

@@ -4,7 +4,7 @@ import asyncio
 import json
 
 import pytest
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 from rota.sched.scheduler.service import Scheduler
 
 FULL = """
@@ -34,7 +34,7 @@ def test_a_full_disk_does_not_cost_a_run_its_only_attempt(fleet):
     assert fleet.db.execute("select distinct attempt from rota.history").fetchall() == [(1,)]
 
 
-def test_heartbeats_go_on_when_the_disk_has_no_room_for_the_members_figures(fleet):
+def test_heartbeats_go_on_when_the_disk_has_no_room_for_the_nodes_figures(fleet):
     """Otherwise, recovery would declare live workers dead. After three losses, it would treat their runs as poison."""
     fleet.db.execute(FULL + NO_FIGURES)
     at = fleet.value("select clock_timestamp()")
@@ -51,6 +51,6 @@ async def test_a_scheduler_logs_an_unexpected_error_and_goes_on(store_url, broke
             raise faults.pop()
         stop.set()
 
-    monkeypatch.setattr(Scheduler, "_membership", membership)
+    monkeypatch.setattr(Scheduler, "_registration", membership)
     await Scheduler(Settings(store=store_url, broker=broker_url)).run(asyncio.Event())
     assert "can't parse timestamptz" in caplog.text

@@ -1,4 +1,4 @@
-"""Members on two RabbitMQ servers with the same vhost do not form one fleet."""
+"""Nodes on two RabbitMQ servers with the same vhost do not form one fleet."""
 
 from urllib.parse import urlsplit
 
@@ -17,18 +17,18 @@ def other_url(node, broker_url):
     return Management(node.url, node.management_url).create_vhost(urlsplit(broker_url).path[1:])
 
 
-def until_agreed(fleet, members, but=None):
-    """Waits until this many members report the same id, and returns it."""
+def until_agreed(fleet, nodes, but=None):
+    """Waits until this many nodes report the same id, and returns it."""
 
     def agreed():
         ids = fleet.value(IDS) or []
-        return len(ids) == members and len(set(ids)) == 1 and ids[0] != but and ids[0]
+        return len(ids) == nodes and len(set(ids)) == 1 and ids[0] != but and ids[0]
 
     return fleet.until("the members to agree", agreed)
 
 
 @pytest.mark.tier("long")
-def test_a_member_on_another_server_is_refused_and_one_under_another_host_name_is_not(
+def test_a_node_on_another_server_is_refused_and_one_under_another_host_name_is_not(
     store_url, broker_url, other_url, tmp_path
 ):
     with fleet_on(store_url, broker_url, tmp_path) as fleet:

@@ -38,17 +38,17 @@ def work(fleet):
     fleet.until_connected()
 
 
-def test_members_and_doctor_of_a_second_store_refuse_a_vhost_until_it_is_taken_over(make_fleet):
+def test_nodes_and_doctor_of_a_second_store_refuse_a_vhost_until_it_is_taken_over(make_fleet):
     production, staging = make_fleet("production"), make_fleet("staging")
     work(production)
     for kind in ("scheduler", "worker"):
-        member = staging.start(kind)
-        assert member.wait(BOUND) == 1
-        last = staging.log_of(member).splitlines()[-1]
-        assert last.startswith("rota: vhost 'rota_test_"), staging.log_of(member)
+        node = staging.start(kind)
+        assert node.wait(BOUND) == 1
+        last = staging.log_of(node).splitlines()[-1]
+        assert last.startswith("rota: vhost 'rota_test_"), staging.log_of(node)
         assert "ROTA_NAMESPACE" in last
         assert "rota doctor --take-broker" in last
-    staging.members.clear()
+    staging.nodes.clear()
     assert staging.value("select count(*) from rota.member") == 0
     code, checks = staging.doctor()
     assert (code, checks["broker"]["state"]) == (1, "failed")
@@ -59,9 +59,9 @@ def test_members_and_doctor_of_a_second_store_refuse_a_vhost_until_it_is_taken_o
 
     production.rota("submit", "effect", "--args", '{"key": "a"}')
     production.until("the effect", lambda: production.effects("a"))
-    for member in production.members:
-        member.send_signal(signal.SIGTERM)
-    assert [member.wait(BOUND) for member in production.members] == [0, 0]
+    for node in production.nodes:
+        node.send_signal(signal.SIGTERM)
+    assert [node.wait(BOUND) for node in production.nodes] == [0, 0]
     assert staging.doctor("--take-broker")[1]["broker"]["state"] == "ok"
     staging.start("worker")
     staging.until_connected()

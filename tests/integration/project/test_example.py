@@ -69,7 +69,7 @@ def partners():
 
 
 @pytest.fixture
-def members(tmp_path, monkeypatch, partners):
+def nodes(tmp_path, monkeypatch, partners):
     """Starts `rota` in a copy of the example, in the background."""
     folder = tmp_path / "shop"
     shutil.copytree(EXAMPLE, folder)
@@ -101,7 +101,7 @@ def members(tmp_path, monkeypatch, partners):
 
 
 @pytest.fixture(params=["servers", "embedded"])
-def store(request, members, monkeypatch):
+def store(request, nodes, monkeypatch):
     """The URL of a store in which the shop runs."""
     if request.param == "servers":
         url = request.getfixturevalue("store_url")
@@ -109,11 +109,11 @@ def store(request, members, monkeypatch):
         monkeypatch.setenv("PGOPTIONS", "-c search_path=public")
         monkeypatch.setenv("ROTA_STORE", url)
         monkeypatch.setenv("ROTA_BROKER", request.getfixturevalue("broker_url"))
-        members("scheduler", ROTA_STORE=trust.as_role("owner", url))
-        members("worker", "shop:app", ROTA_STORE=trust.as_role("worker", url))
+        nodes("scheduler", ROTA_STORE=trust.as_role("owner", url))
+        nodes("worker", "shop:app", ROTA_STORE=trust.as_role("worker", url))
         return url
-    members("dev", "shop.py")
-    return f"sqlite:///{members.folder}/.rota/dev.db"
+    nodes("dev", "shop.py")
+    return f"sqlite:///{nodes.folder}/.rota/dev.db"
 
 
 @pytest.fixture
@@ -125,26 +125,26 @@ def engine(store):
 
 
 @pytest.mark.tier("long")
-def test_each_job_of_the_shop_runs(store, engine, members, partners):
-    from orders import place_order  # noqa: PLC0415 - the fixture `members` puts it on the path
+def test_each_job_of_the_shop_runs(store, engine, nodes, partners):
+    from orders import place_order  # noqa: PLC0415 - the fixture `nodes` puts it on the path
     from shop import import_products, notify  # noqa: PLC0415
 
     with Client.open(store) as client:
-        members.until(lambda: "poll_returns" in client.run(client.store.handlers()))
+        nodes.until(lambda: "poll_returns" in client.run(client.store.handlers()))
 
         def rows(table):
             with engine.connect() as connection:
                 return connection.execute(sa.text(f"select * from {table}")).all()
 
         with engine.begin() as connection:
-            for statement in (members.folder / "tables.sql").read_text().split(";")[:-1]:
+            for statement in (nodes.folder / "tables.sql").read_text().split(";")[:-1]:
                 connection.execute(sa.text(statement))
         with Session(engine) as session:
             place_order(session, client, 1, 4200)
             session.commit()
             place_order(session, client, 2, 100)
             session.rollback()
-        members.until(lambda: rows("purchase") == [(1, 4200, "invoiced")])
+        nodes.until(lambda: rows("purchase") == [(1, 4200, "invoiced")])
         assert [*partners.calls("/payments").values()] == [1]
         assert [*partners.calls("/mail").values()] == [2], "the first one failed"
 
@@ -153,7 +153,7 @@ def test_each_job_of_the_shop_runs(store, engine, members, partners):
         assert (len(partners.calls("/products")), len(partners.calls("/hooks/acme"))) == (10, 20)
 
         for name in ("nightly-report", "poll-returns"):
-            client.wait(members.until(lambda name=name: client.trigger(name)).key, BOUND)
+            client.wait(nodes.until(lambda name=name: client.trigger(name)).key, BOUND)
         assert [cents for _, cents in rows("report")] == [4200]
         assert partners.calls("/returns")
 
@@ -184,18 +184,18 @@ def installed(folder):
 
 @pytest.mark.tier("long")
 @pytest.mark.parametrize("store", ["servers"], indirect=True)
-def test_django_and_node_submit_jobs(store, members, partners):
+def test_django_and_node_submit_jobs(store, nodes, partners):
     with Client.open(store) as client, psycopg.connect(store, autocommit=True) as database:
-        database.execute((members.folder / "tables.sql").read_text())
-        subprocess.run([forks.program("python"), "-c", DJANGO], cwd=members.folder, check=True, timeout=BOUND)
-        members.until(lambda: database.execute("select state from purchase where id = 3").fetchone() == ("invoiced",))
+        database.execute((nodes.folder / "tables.sql").read_text())
+        subprocess.run([forks.program("python"), "-c", DJANGO], cwd=nodes.folder, check=True, timeout=BOUND)
+        nodes.until(lambda: database.execute("select state from purchase where id = 3").fetchone() == ("invoiced",))
 
-        if not installed(members.folder):
+        if not installed(nodes.folder):
             pytest.skip("Node is missing, or npm cannot install its packages")
-        members.until(lambda: "notify" in client.run(client.store.handlers()))
+        nodes.until(lambda: "notify" in client.run(client.store.handlers()))
 
         def node(*words):
-            return subprocess.check_output(["node", "notify.mjs", *words], cwd=members.folder, timeout=BOUND, text=True)
+            return subprocess.check_output(["node", "notify.mjs", *words], cwd=nodes.folder, timeout=BOUND, text=True)
 
         for _ in range(2):
             assert (

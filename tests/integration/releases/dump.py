@@ -1,4 +1,4 @@
-"""Writes the dumps of a release: its members fill each kind of store that it has with `dumped_app.py`, and are killed.
+"""Writes the dumps of a release: its nodes fill each kind of store that it has with `dumped_app.py`, and are killed.
 
 python tools/services.py run -- .venv/bin/python -m tests.integration.releases.dump 0.6.0
 """

@@ -10,7 +10,7 @@ from rota.sched.model.limits import PauseLimit
 from rota.sched.model.policy import Policy
 from rota.sched.model.request import new_job
 from rota.sched.scheduler.simulated import SimulatedScheduler
-from rota.sched.store.values import NewMember
+from rota.sched.store.values import NewNode
 from rota.workers.simulated import SimulatedWorker
 
 app = App("kept")
@@ -36,7 +36,7 @@ class Members:
         """Begins all runs that can, and returns them by their tags."""
         messages = [*self.scheduler.claim(), *self.scheduler.claim()]
         refs = [(RunKey(each.job_id, each.scheduled_for), each.dispatch) for each in messages]
-        begun = self.client.run(self.client.store.begin(self.worker.member, refs)).begun if refs else []
+        begun = self.client.run(self.client.store.begin(self.worker.node, refs)).begun if refs else []
         return {json.loads(run.args)["tag"]: run for run in begun}
 
     def end(self, run, kind, **more):
@@ -45,8 +45,8 @@ class Members:
 
 def fill(client):
     client.store.migrate()
-    members, ids = Members(client), {}
-    client.run(client.store.beat(members.worker.member, {"trends": {"app": "kept", "handlers": "packed"}}))
+    nodes, ids = Members(client), {}
+    client.run(client.store.beat(nodes.worker.node, {"trends": {"app": "kept", "handlers": "packed"}}))
     client.apply(app)
     client.pause("declared", reason="not yet")
     client.cancel("declared")
@@ -59,27 +59,27 @@ def fill(client):
     ids["replaced"] = client.submit(work.call("replaced"), key="document", on_conflict="replace").id
     ids["paused"] = client.submit(limited.call("paused")).id
 
-    runs = members.begin()
+    runs = nodes.begin()
     dead = runs["dead"]
     client.run(client.store.commit_checkpoint(End(dead.key, dead.fence, "checkpoint", result='{"page": "Łódź"}')))
-    members.end(dead, "dead", reason="halfway", error='{"attempt": 1, "type": "OSError", "message": "no"}')
-    members.end(runs["ended"], "succeeded")
+    nodes.end(dead, "dead", reason="halfway", error='{"attempt": 1, "type": "OSError", "message": "no"}')
+    nodes.end(runs["ended"], "succeeded")
     ids["second"] = client.submit(work.call("second"), key="document", on_conflict="replace").id
-    ids["waiter"] = client.submit(work.call("waiter"), needs=[client.submit(work.call("member"), after("1d"))]).id
+    ids["waiter"] = client.submit(work.call("waiter"), needs=[client.submit(work.call("node"), after("1d"))]).id
     report = new_job(work.call("report"), after("1d"))._replace(policy=Policy(dead="a run", meta={"app": "mine"}))
     ids["report"] = client.run(client.store.submit([report]))[0].id
     client.run(client.store.limits(PauseLimit("one", None, "ann")))
-    members.end(runs["paused"], "retry", redispatch=True)
-    assert members.begin() == {}
+    nodes.end(runs["paused"], "retry", redispatch=True)
+    assert nodes.begin() == {}
     client.pause(ids["paused"], by="ann", reason="wait")
     client.backfill("waiting", FIRST, FIRST, unknown=True)
     return ids
 
 
 def leave(client):
-    for member in client.status().members:
-        client.run(client.store.leave(member["id"]))
-    client.run(client.store.join(NewMember("worker", "killed", 1, __version__, lease=1e-6)))
+    for node in client.status().members:
+        client.run(client.store.leave(node["id"]))
+    client.run(client.store.join(NewNode("worker", "killed", 1, __version__, lease=1e-6)))
 
 
 def check(client, ids, until):
@@ -88,7 +88,7 @@ def check(client, ids, until):
     assert client.run(client.store.trends("handlers", 3600))[1] == [{"app": "kept", "handlers": "packed"}]
     client.apply(app)
     assert client.get("declared").job["paused_reason"] == "not yet"
-    assert client.get(ids["waiter"]).needs["members"] == 1
+    assert client.get(ids["waiter"]).needs["nodes"] == 1
     assert client.get(ids["report"]).job["policy"] == {"dead": "a run", "meta": {"app": "mine"}}
     second = client.get(ids["second"])
     assert (second.job or second.runs[0])["policy"] == {"after": ids["replaced"]}
@@ -109,10 +109,10 @@ def check(client, ids, until):
     client.resume(ids["paused"])
     client.run(client.store.limits(PauseLimit("one", 0, "")))
     client.submit(limited.call("beyond the limit"))
-    members = Members(client)
-    members.scheduler.sweep()
+    nodes = Members(client)
+    nodes.scheduler.sweep()
     runs = {}
-    until(lambda: runs.update(members.begin()) or len(runs) >= 4, "the runs")
+    until(lambda: runs.update(nodes.begin()) or len(runs) >= 4, "the runs")
     assert runs.keys() == {"dead", "waiting", "paused", "third"}, runs.keys()
     assert json.loads(runs["dead"].checkpoint) == {"page": "Łódź"}
     assert client.get(ids["replaced"]).state == "cancelled"

@@ -34,8 +34,8 @@ def fill(client):
         client.submit(work.call(), after("1h"), key=key)
     client.submit(work.call(), every("1h"), name="hourly")
     client.pause("paused")
-    for member in (scheduler, worker):
-        client.run(client.store.leave(member.member))
+    for node in (scheduler, worker):
+        client.run(client.store.leave(node.node))
 
 
 def write(client):

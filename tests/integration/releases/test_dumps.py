@@ -89,9 +89,9 @@ def test_the_store_of_a_release_migrates_and_its_jobs_run(restored, broker_url, 
 
         output = stack.enter_context(log.open("ab"))
         for words in (["scheduler"], ["worker", "dumped_app:app", "--queue", "dumped", "--queue", "idle"]):
-            member = forks.start([forks.ROTA, *words], env, output, output)
-            stack.callback(member.wait)
-            stack.callback(member.kill)
+            node = forks.start([forks.ROTA, *words], env, output, output)
+            stack.callback(node.wait)
+            stack.callback(node.kill)
         client.redrive("dead")
         client.resume("paused")
         for key in ("far", "paused"):

@@ -25,7 +25,7 @@ OLD_ARGUMENTS = {
 
 
 class OldVhost:
-    """Declares the queue for commands as an old member does, and publishes as a service does."""
+    """Declares the queue for commands as an old node does, and publishes as a service does."""
 
     def __init__(self, connection, user):
         self.connection, self.user = connection, user

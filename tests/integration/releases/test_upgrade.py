@@ -72,7 +72,7 @@ def old_fleet(old_release, services, empty_store_url, broker_url, tmp_path):
 
 @contextmanager
 def fleet_of(release, services, store, broker, logs):
-    """A fleet without members, with the program and the schema of a release."""
+    """A fleet without nodes, with the program and the schema of a release."""
     program = (str(release / ".venv" / "bin" / "rota"),)
     create_roles(store, services.store)
     migrate(program, store)
@@ -118,7 +118,7 @@ def traffic(fleet):
     left = "select exists (select from rota.job where schedule is null) or exists (select from rota.run where handler <> 'noop')"
     fleet.until("the last job", lambda: not fleet.value(left))
     assert sorted(fleet.value("select array_agg(key) from demo_effect")) == sorted(keys)
-    assert fleet.value("select count(*) from rota.member") == len(fleet.members), fleet.tail()  # none joined again
+    assert fleet.value("select count(*) from rota.member") == len(fleet.nodes), fleet.tail()  # none joined again
 
 
 def until_busy(fleet, *workers, runs=6):
@@ -128,20 +128,20 @@ def until_busy(fleet, *workers, runs=6):
 
 
 def start(fleet, kinds=("scheduler", "worker")):
-    """Starts a member of each kind, and waits until they have joined."""
-    members = [fleet.start(kind) for kind in kinds]
-    fleet.until("the members", lambda: fleet.value("select count(*) from rota.member") >= len(fleet.members))
-    return members
+    """Starts a node of each kind, and waits until they have joined."""
+    nodes = [fleet.start(kind) for kind in kinds]
+    fleet.until("the members", lambda: fleet.value("select count(*) from rota.member") >= len(fleet.nodes))
+    return nodes
 
 
-def stop(member):
-    member.terminate()
-    assert member.wait(BOUND) == 0
+def stop(node):
+    node.terminate()
+    assert node.wait(BOUND) == 0
 
 
 @pytest.mark.tier("long")
 @pytest.mark.parametrize("release", ["old_release", "previous_release"])
-def test_released_migrations_keep_their_effect_and_their_members_refuse_the_later_ones(release, request, make_database):
+def test_released_migrations_keep_their_effect_and_their_nodes_refuse_the_later_ones(release, request, make_database):
     folder = request.getfixturevalue(release)
     upgraded, new = (make_database(migrated=False) for _ in range(2))
     for program, url in ((folder / ".venv" / "bin" / "rota", upgraded), (ROTA, upgraded), (ROTA, new)):
@@ -156,15 +156,15 @@ def test_released_migrations_keep_their_effect_and_their_members_refuse_the_late
 def test_each_job_has_one_effect_through_an_upgrade_with_a_stop(release, request):
     fleet = request.getfixturevalue(release)
     old_program = fleet.program
-    members = _, old_worker = start(fleet)
+    nodes = _, old_worker = start(fleet)
     fleet.rota("submit", "noop", "--every", "1s", "--name", "tick")
     with traffic(fleet):
         until_busy(fleet, old_worker, runs=20)
         refused = forks.run([ROTA, "migrate", "--store", trust.as_role("owner", fleet.store)])
         assert refused.returncode
-        assert all(f":{member.pid} " in refused.stderr for member in members)
-        for member in members:
-            stop(member)
+        assert all(f":{node.pid} " in refused.stderr for node in nodes)
+        for node in nodes:
+            stop(node)
         fleet.program = (ROTA,)
         assert migrate(fleet.program, fleet.store) == schema.LATEST
         until_busy(fleet, start(fleet)[1])
@@ -173,7 +173,7 @@ def test_each_job_has_one_effect_through_an_upgrade_with_a_stop(release, request
         for kind in ("scheduler", "worker"):
             late = fleet.start(kind)
             assert late.wait(BOUND) == 3
-            fleet.members.remove(late)
+            fleet.nodes.remove(late)
 
 
 @pytest.fixture(params=["postgres", "sqlite", "mariadb"])
@@ -238,16 +238,16 @@ with Client.open(sys.argv[1]) as client:
 
 
 @pytest.mark.tier("long")
-def test_a_batch_that_old_members_have_begun_ends_after_an_upgrade_with_a_stop(old_release, old_fleet):
+def test_a_batch_that_old_nodes_have_begun_ends_after_an_upgrade_with_a_stop(old_release, old_fleet):
     fleet = old_fleet
-    members = start(fleet)
+    nodes = start(fleet)
     slow, last = subprocess.check_output(
         [old_release / ".venv/bin/python", "-P", "-c", SUBMIT_BATCH, fleet.store], text=True
     ).split()
     with Client.open(fleet.store) as client:
         fleet.until("a member", lambda: fleet.value("select count(outcome) from rota.need") == 1)
-        for member in members:
-            stop(member)
+        for node in nodes:
+            stop(node)
         fleet.program = (ROTA,)
         migrate(fleet.program, fleet.store)
         start(fleet)
@@ -256,23 +256,23 @@ def test_a_batch_that_old_members_have_begun_ends_after_an_upgrade_with_a_stop(o
         assert client.wait(last, BOUND) == "done"
 
 
-def test_members_keep_working_while_every_table_gets_a_column(fleet):
+def test_nodes_keep_working_while_every_table_gets_a_column(fleet):
     """A prepared statement fails if a new column changes its result, as with `select *`."""
-    _, worker = fleet.members
+    _, worker = fleet.nodes
     fleet.rota("submit", "noop", "--every", "1s", "--name", "tick")
     with traffic(fleet):
         until_busy(fleet, worker, runs=40)  # the driver prepares a statement after its fifth use
         for table in fleet.value(TABLES):
             fleet.db.execute(f"alter table {table} add column added_later integer")
         until_busy(fleet, worker, runs=20)
-    assert [member for member in fleet.members if "rejected a statement" in fleet.log_of(member)] == []
+    assert [node for node in fleet.nodes if "rejected a statement" in fleet.log_of(node)] == []
 
 
 @pytest.mark.parametrize(("version", "remedy"), [("0007", "run `rota migrate`"), ("9999", "upgrade Rota on this host")])
-def test_members_refuse_a_schema_that_they_cannot_use(store_url, broker_url, tmp_path, version, remedy):
+def test_nodes_refuse_a_schema_that_they_cannot_use(store_url, broker_url, tmp_path, version, remedy):
     with fleet_on(store_url, broker_url, tmp_path) as fleet:
         fleet.db.execute("update rota.migration set version_num = %s", [version])
-        for member in (fleet.start("scheduler"), fleet.start("worker")):
-            assert member.wait(BOUND) == 3
-            assert remedy in fleet.log_of(member)
+        for node in (fleet.start("scheduler"), fleet.start("worker")):
+            assert node.wait(BOUND) == 3
+            assert remedy in fleet.log_of(node)
         assert fleet.value("select count(*) from rota.handler") == 0

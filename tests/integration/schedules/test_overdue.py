@@ -21,14 +21,14 @@ def test_a_schedule_that_fails_is_overdue_until_a_run_succeeds(fleet):
     with Client.open(fleet.store, "ann@web-1") as client:
         failing = Call("fail", {"times": 1}, "demo")
         client.submit(failing, every("1d"), name="nightly", expect="26h", retry={"attempts": 1})
-        fleet.keep_house()
+        fleet.run_housekeeping()
         fleet.until("the first check", lambda: fleet.value("select count(*) from rota.expected"))
         client.trigger("nightly")
         fleet.until("the failure", lambda: client.get("nightly").dead)
         assert overdue() == []
 
         fleet.db.execute("update rota.expected set since = since - interval '26 hours'")
-        fleet.keep_house()
+        fleet.run_housekeeping()
         fleet.until("the schedule to be overdue", overdue)
         client.pause("nightly", reason="it fails")
         assert [reason.code for reason in client.explain("nightly")][:2] == ["overdue", "paused"]
@@ -48,7 +48,7 @@ def test_a_schedule_that_fails_is_overdue_until_a_run_succeeds(fleet):
         client.update("nightly", args={"times": 0})
         client.trigger("nightly")
         fleet.until("the success", lambda: client.get("nightly").history)
-        fleet.keep_house()
+        fleet.run_housekeeping()
         fleet.until("the schedule to recover", lambda: not overdue())
         assert "overdue" not in fleet.rota("status")
         fleet.until("the log", lambda: logged("schedule nightly is no longer overdue"))

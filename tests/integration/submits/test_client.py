@@ -174,19 +174,19 @@ def test_a_schedule_is_changed_by_name_and_records_who_changed_it(client):
 def test_a_change_whose_answer_is_lost_is_repeated_and_takes_effect_once(client):
     """The store recognizes the repetition by its id in the job's `changes`. Otherwise, each attempt would add a run."""
     ref = client.submit(send.call("a"), every("1h"), name="hourly")
-    whole = client._link.run
+    whole = client._connection.run
 
     def lost(txn):
         whole(txn)
         if txn.name in {"update", "trigger"}:
-            client._link.run = whole
+            client._connection.run = whole
             raise Unreachable("the answer is lost")
         return whole(txn)
 
-    client._link.run = lost
+    client._connection.run = lost
     done = client.update("hourly", every="2h", run_now=True)
     assert (done.version, bool(done.run), len(client.get(ref.id).runs)) == (2, True, 1)
-    client._link.run = lost
+    client._connection.run = lost
     assert client.trigger("hourly").key.job_id == ref.id
     assert (len(client.get(ref.id).runs), len(client.get(ref.id).job["changes"])) == (2, 2)
 

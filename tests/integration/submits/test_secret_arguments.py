@@ -22,7 +22,7 @@ from tests.conftest import BOUND
 from tests.integration.conftest import fleet_on
 
 HERE = Path(__file__).parent
-sys.path.insert(0, str(HERE))  # for secrets_app, here and in the members
+sys.path.insert(0, str(HERE))  # for secrets_app, here and in the nodes
 
 from secrets_app import Login, checksum, parent, use  # noqa: E402 - needs the path above
 
@@ -110,7 +110,7 @@ def test_a_secret_is_in_no_table_message_log_export_or_screen(fleet, published, 
     places = {
         "store": dump(fleet),
         "broker": published(),
-        "logs": "".join(map(fleet.log_of, fleet.members)),
+        "logs": "".join(map(fleet.log_of, fleet.nodes)),
         "export": gzip.decompress(export.read_bytes()).decode(),
         "screens": "".join(screens),
     }
@@ -144,5 +144,5 @@ def test_a_job_waits_for_a_worker_with_its_key_and_a_file_is_stored_once(fleet, 
         job = client.submit(use.call(SECRET))
         fleet.until("the worker to defer the job", lambda: "add that key" in str(client.explain(job)))
         fleet.start("worker")
-        fleet.members[1].terminate()
+        fleet.nodes[1].terminate()
         assert client.wait(job, BOUND) == checksum(TEXT)

@@ -54,7 +54,7 @@ def test_a_clean_up_waits_for_a_thread_that_the_cancelled_handler_has_left(fleet
 def test_a_clean_up_runs_if_the_worker_is_killed_after_the_cancel(fleet, client, tmp_path):
     job = working(fleet, client, "in_pool", tmp_path / "gate")
     client.cancel(job, running=True)
-    fleet.members[-1].kill()
+    fleet.nodes[-1].kill()
     fleet.start("worker")
     steps, reason = client.wait(fleet.until("the clean-up", lambda: client.get(job).clean_up), BOUND)
     assert (steps, "its worker was lost" in reason) == ({"reserve": 17}, True)

@@ -9,7 +9,7 @@ from tests.conftest import BOUND
 
 PARENT = """
 import signal, sys
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 from rota.workers.processes.worker_processes import run_children
 
 def child(*_):

@@ -7,7 +7,7 @@ import asyncio
 import psycopg
 import pytest
 from rota import App, Cancel, Client, Context, Retry, Snooze
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 from rota.sched.scheduler.service import Scheduler
 from rota.workers.service import Worker
 
@@ -57,12 +57,12 @@ def test_a_job_goes_through_the_same_states_with_each_broker(store_url, broker, 
 
     async def run_until(done):
         stop = asyncio.Event()
-        members = [asyncio.create_task(each.run(stop)) for each in (Scheduler(settings), Worker(settings, app))]
+        nodes = [asyncio.create_task(each.run(stop)) for each in (Scheduler(settings), Worker(settings, app))]
         try:
             await until_async(done, "all jobs to end")
         finally:
             stop.set()
-            await asyncio.gather(*members)
+            await asyncio.gather(*nodes)
 
     with psycopg.connect(store_url, autocommit=True) as db, Client.open(store_url) as client:
         db.execute(RECORD)

@@ -32,7 +32,7 @@ def test_a_job_keeps_its_step_and_its_order_key_while_it_waits_for_a_signal_and_
         first = client.submit(approved_payment.call("first"), order_key="account")
         second = client.submit(payment.call("second"), order_key="account")
         fleet.until("the first step", lambda: entries(fleet))
-        fleet.members[-1].kill()
+        fleet.nodes[-1].kill()
         fleet.start("worker")
         client.wait(client.submit(payment.call("other"), order_key="another account"), BOUND)
         client.signal(first, "approved", "ada")

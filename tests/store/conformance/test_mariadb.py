@@ -12,11 +12,11 @@ from rota.sched.store import open_store
 from rota.sched.store.conformance import machine
 from rota.sched.store.conformance.begin_and_end import *  # noqa: F403
 from rota.sched.store.conformance.claim import *  # noqa: F403
-from rota.sched.store.conformance.membership import *  # noqa: F403
+from rota.sched.store.conformance.nodes import *  # noqa: F403
 from rota.sched.store.conformance.sql import *  # noqa: F403
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.store.conformance.submit import *  # noqa: F403
-from rota.sched.store.values import NewMember
+from rota.sched.store.values import NewNode
 
 from tests.sql_servers import database_on
 from tests.store.sql import (  # noqa: F401
@@ -31,15 +31,15 @@ LATIN = "character set latin1"
 
 
 @pytest.mark.tier("repeat")
-def test_every_tick_ends_exactly_once(new_house):
-    machine.test_every_tick_ends_exactly_once(new_house)
+def test_every_tick_ends_exactly_once(new_cluster):
+    machine.test_every_tick_ends_exactly_once(new_cluster)
 
 
 @pytest.fixture(scope="module")
-def bed(mariadb_server):
+def testbed(mariadb_server):
     """The tests share one database, which is emptied before each, because creating tables takes half a second."""
-    with database_on(mariadb_server, LATIN) as shared, closing(SqlTestbed(shared)) as bed:
-        yield bed
+    with database_on(mariadb_server, LATIN) as shared, closing(SqlTestbed(shared)) as testbed:
+        yield testbed
 
 
 @pytest.fixture
@@ -49,47 +49,47 @@ def new_url(mariadb_server):
 
 
 @pytest.fixture
-def effort(house):
+def effort(cluster):
     """Counts the rows and index entries that the server reads."""
     counters = sa.text("show session status where variable_name regexp '^Handler_(read|icp_attempts)'")
-    return lambda: sum(int(value) for _, value in house.run(execute(counters)))
+    return lambda: sum(int(value) for _, value in cluster.run(execute(counters)))
 
 
 @pytest.mark.parametrize("inherited", [False, True])
-def test_the_tables_hold_all_characters_and_tell_their_case_apart(house, inherited):
+def test_the_tables_hold_all_characters_and_tell_their_case_apart(cluster, inherited):
     if inherited:
-        house.run(execute(sa.text("alter table rota_job convert to character set latin1")))
-        house.run(execute(sa.text("drop table rota_migration")))
-        house.run(execute(sa.text("alter table rota_access rename column amqp_user to username")))
-        house.store.migrate()
-    (ref,) = house.submit(house.job(args='{"city":"Łódź 🚀"}', tenant="acme"))
-    assert house.future(ref.id)["args"] == {"city": "Łódź 🚀"}
-    assert house.find("job", tenant="ACME") == []
+        cluster.run(execute(sa.text("alter table rota_job convert to character set latin1")))
+        cluster.run(execute(sa.text("drop table rota_migration")))
+        cluster.run(execute(sa.text("alter table rota_access rename column amqp_user to username")))
+        cluster.store.migrate()
+    (ref,) = cluster.submit(cluster.job(args='{"city":"Łódź 🚀"}', tenant="acme"))
+    assert cluster.future(ref.id)["args"] == {"city": "Łódź 🚀"}
+    assert cluster.find("job", tenant="ACME") == []
 
 
-def test_two_processes_can_do_the_same_at_the_same_time(house):
+def test_two_processes_can_do_the_same_at_the_same_time(cluster):
     """Both see the other one's rows only after its commit."""
-    links = [house.store.link("race") for _ in range(2)]
+    connections = [cluster.store.connection("race") for _ in range(2)]
     with ThreadPoolExecutor(2) as threads:
 
         def both(txn):
-            return list(threads.map(lambda link: link.run(txn()), links))
+            return list(threads.map(lambda connection: connection.run(txn()), connections))
 
         for n in range(50):
-            (one,), (other,) = both(lambda n=n: house.store.submit([house.job(key=f"invoice {n}")]))
+            (one,), (other,) = both(lambda n=n: cluster.store.submit([cluster.job(key=f"invoice {n}")]))
             assert {one.duplicate, other.duplicate} == {False, True}
-            first, second = both(lambda: house.store.join(NewMember("worker", "here", 1, "0")))
+            first, second = both(lambda: cluster.store.join(NewNode("worker", "here", 1, "0")))
             assert first != second
-    for link in links:
-        link.close()
+    for connection in connections:
+        connection.close()
 
 
-def test_links_do_not_depend_on_the_defaults_of_their_sessions(house):
+def test_connections_do_not_depend_on_the_defaults_of_their_sessions(cluster):
     """An `init_command` stands in for the server's defaults, which other tests share."""
     strict = "set sql_safe_updates = 1, sql_select_limit = 1, max_join_size = 1000000, completion_type = 'CHAIN'"
-    url = house.store._url.update_query_dict({"init_command": strict}).render_as_string(hide_password=False)
-    house.submit(house.job(), house.job())
-    with closing(open_store(url)) as store, closing(store.link("test")) as link:
-        assert len(link.run(execute(sa.text("select a.id from rota_job a, rota_job b")))) == 4
-        assert len(link.run(execute(sa.text("update rota_job set tenant = 'acme'")))) == 2
-        assert link.run(execute(sa.text("select @@completion_type, @@sql_big_selects"))) == [("NO_CHAIN", 1)]
+    url = cluster.store._url.update_query_dict({"init_command": strict}).render_as_string(hide_password=False)
+    cluster.submit(cluster.job(), cluster.job())
+    with closing(open_store(url)) as store, closing(store.connection("test")) as connection:
+        assert len(connection.run(execute(sa.text("select a.id from rota_job a, rota_job b")))) == 4
+        assert len(connection.run(execute(sa.text("update rota_job set tenant = 'acme'")))) == 2
+        assert connection.run(execute(sa.text("select @@completion_type, @@sql_big_selects"))) == [("NO_CHAIN", 1)]

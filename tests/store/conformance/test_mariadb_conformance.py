@@ -4,7 +4,7 @@ import pytest
 from rota.sched.store.conformance import *  # noqa: F403
 from rota.sched.store.conformance.sql import *  # noqa: F403
 
-from tests.store.conformance.test_mariadb import bed, effort, new_url  # noqa: F401 - fixtures
+from tests.store.conformance.test_mariadb import effort, new_url, testbed  # noqa: F401 - fixtures
 from tests.store.needs import *  # noqa: F403
 
 pytestmark = pytest.mark.tier("repeat")

@@ -16,78 +16,78 @@ from tests.store.conftest import heard
 pytestmark = pytest.mark.tier("core")
 
 
-def test_a_broken_schedule_is_paused_and_blocks_no_other_job(house):
-    scheduler = house.join()
-    bad, good = house.job(when=Schedule(every=60)), house.job()
-    house.submit(bad, good)
-    house.sql('update rota.job set next_run_at = now(), schedule = \'{"cron": "nonsense"}\' where id = %s', bad.id)
-    assert [d.job_id for d in house.claim(scheduler)] == [good.id]
-    ((paused, reason),) = house.sql(
+def test_a_broken_schedule_is_paused_and_blocks_no_other_job(cluster):
+    scheduler = cluster.join()
+    bad, good = cluster.job(when=Schedule(every=60)), cluster.job()
+    cluster.submit(bad, good)
+    cluster.sql('update rota.job set next_run_at = now(), schedule = \'{"cron": "nonsense"}\' where id = %s', bad.id)
+    assert [d.job_id for d in cluster.claim(scheduler)] == [good.id]
+    ((paused, reason),) = cluster.sql(
         "select paused, paused_reason from rota.job left join rota.pause on target = id::text"
     )
     assert paused
     assert "nonsense" in reason
 
 
-def test_a_frozen_member_does_not_block_the_recovery_of_others(house, store_url):
-    """The member is frozen between its begin and its commit, and still locks its own row."""
-    scheduler, frozen, dead = house.join(), house.join("worker"), house.join("worker")
-    house.bed.silence(frozen)
-    house.bed.silence(dead)
+def test_a_frozen_node_does_not_block_the_recovery_of_others(cluster, store_url):
+    """The node is frozen between its begin and its commit, and still locks its own row."""
+    scheduler, frozen, dead = cluster.join(), cluster.join("worker"), cluster.join("worker")
+    cluster.testbed.silence(frozen)
+    cluster.testbed.silence(dead)
     with psycopg.connect(store_url) as still:
         still.execute("select id from rota.member where id = %s for key share", [frozen])
-        assert house.recover(scheduler).dead_members == [dead]
-    assert house.recover(scheduler).dead_members == [frozen]
+        assert cluster.recover(scheduler).dead_nodes == [dead]
+    assert cluster.recover(scheduler).dead_nodes == [frozen]
 
 
-def test_a_member_is_not_declared_dead_during_a_begin(house):
-    """The begin locks the member's row. Otherwise a dead member could own a run that no sweep finds."""
-    scheduler, worker = house.join(), house.join("worker")
-    house.submit()
-    (d,) = house.claim(scheduler)
-    house.bed.silence(worker)
-    engine = house.store.engine("test", 1)
+def test_a_node_is_not_declared_dead_during_a_begin(cluster):
+    """The begin locks the node's row. Otherwise a dead node could own a run that no sweep finds."""
+    scheduler, worker = cluster.join(), cluster.join("worker")
+    cluster.submit()
+    (d,) = cluster.claim(scheduler)
+    cluster.testbed.silence(worker)
+    engine = cluster.store.engine("test", 1)
     with engine.connect() as open_:
-        begin = house.store.begin(worker, [(RunKey(d.job_id, d.scheduled_for), d.dispatch)])
-        assert len(house.store.drive(open_, begin).begun) == 1
-        assert house.recover(scheduler).dead_members == []
+        begin = cluster.store.begin(worker, [(RunKey(d.job_id, d.scheduled_for), d.dispatch)])
+        assert len(cluster.store.drive(open_, begin).begun) == 1
+        assert cluster.recover(scheduler).dead_nodes == []
         open_.commit()
     engine.dispose()
-    done = house.recover(scheduler)
-    assert (done.dead_members, done.requeued) == ([worker], 1)
+    done = cluster.recover(scheduler)
+    assert (done.dead_nodes, done.requeued) == ([worker], 1)
 
 
-def test_a_locked_running_run_does_not_block_the_recovery_of_others(house, store_url):
+def test_a_locked_running_run_does_not_block_the_recovery_of_others(cluster, store_url):
     """The worker is frozen between its finish and its commit, and still locks the run's row."""
-    scheduler, worker = house.join(), house.join("worker")
-    house.submit(house.job(), house.job())
-    held, other = house.begin(worker, *house.claim(scheduler))
-    house.bed.silence(worker)
+    scheduler, worker = cluster.join(), cluster.join("worker")
+    cluster.submit(cluster.job(), cluster.job())
+    held, other = cluster.begin(worker, *cluster.claim(scheduler))
+    cluster.testbed.silence(worker)
     with psycopg.connect(store_url) as still:
         still.execute("delete from rota.run where job_id = %s", [held.key.job_id])
-        done = house.recover(scheduler)
-        assert (done.dead_members, done.requeued) == ([worker], 1)
-        assert house.standing(other.key).state == "waiting"
+        done = cluster.recover(scheduler)
+        assert (done.dead_nodes, done.requeued) == ([worker], 1)
+        assert cluster.standing(other.key).state == "waiting"
         still.rollback()
-    assert house.recover(scheduler).requeued == 1
-    assert house.standing(held.key).state == "waiting"
+    assert cluster.recover(scheduler).requeued == 1
+    assert cluster.standing(held.key).state == "waiting"
 
 
-def test_a_locked_waiting_run_does_not_block_the_adoption_of_others(house, store_url):
-    old, new = house.join(), house.join()
-    house.submit(house.job(), house.job())
-    first, _ = house.claim(old)
-    house.bed.silence(old)
+def test_a_locked_waiting_run_does_not_block_the_adoption_of_others(cluster, store_url):
+    old, new = cluster.join(), cluster.join()
+    cluster.submit(cluster.job(), cluster.job())
+    first, _ = cluster.claim(old)
+    cluster.testbed.silence(old)
     with psycopg.connect(store_url) as still:
         still.execute("select from rota.run where job_id = %s for update", [first.job_id])
-        assert house.recover(new).adopted == 1
-    assert house.recover(new).adopted == 1
+        assert cluster.recover(new).adopted == 1
+    assert cluster.recover(new).adopted == 1
 
 
-def statements(house, txn) -> int:
+def statements(cluster, txn) -> int:
     """The number of statements in a transaction."""
-    count, steps, rows = 0, txn.steps(), None
-    connection = house.link.connection()
+    count, steps, rows = 0, txn.queries(), None
+    connection = cluster.connection.driver_connection()
     try:
         while True:
             query = steps.send(rows)
@@ -98,91 +98,91 @@ def statements(house, txn) -> int:
         return count
 
 
-def test_an_idle_sweep_is_a_single_statement(house):
-    """Members that ended yesterday make no difference."""
-    scheduler, worker = house.join(), house.join("worker")
-    house.submit()
-    house.begin(worker, *house.claim(scheduler))
-    house.run(house.store.leave(house.join()))
-    house.sql("update rota.member set ended_at = ended_at - interval '1 day' where state <> 'live'")
-    house.sweep()
-    assert statements(house, house.store.sweep(15, [], 120)) == 1
-    house.bed.pass_time(31)
-    assert statements(house, house.store.sweep(15, [], 120)) > 1, "a periodic scan reads the runs"
+def test_an_idle_sweep_is_a_single_statement(cluster):
+    """Nodes that ended yesterday make no difference."""
+    scheduler, worker = cluster.join(), cluster.join("worker")
+    cluster.submit()
+    cluster.begin(worker, *cluster.claim(scheduler))
+    cluster.run(cluster.store.leave(cluster.join()))
+    cluster.sql("update rota.member set ended_at = ended_at - interval '1 day' where state <> 'live'")
+    cluster.sweep()
+    assert statements(cluster, cluster.store.sweep(15, [], 120)) == 1
+    cluster.testbed.pass_time(31)
+    assert statements(cluster, cluster.store.sweep(15, [], 120)) > 1, "a periodic scan reads the runs"
 
 
-def test_a_run_of_a_member_that_ended_long_ago_is_recovered(house):
+def test_a_run_of_a_node_that_ended_long_ago_is_recovered(cluster):
     """Only a manual change can cause this state."""
-    _, worker, _, begun = house.started()
-    house.sweep()
-    house.sql("update rota.member set state = 'left', ended_at = now() - interval '1 day' where id = %s", worker)
-    assert house.sweep().requeued == 0
-    house.bed.pass_time(60)
-    assert house.sweep().requeued == 1
-    assert house.standing(begun.key).state == "waiting"
+    _, worker, _, begun = cluster.started()
+    cluster.sweep()
+    cluster.sql("update rota.member set state = 'left', ended_at = now() - interval '1 day' where id = %s", worker)
+    assert cluster.sweep().requeued == 0
+    cluster.testbed.pass_time(60)
+    assert cluster.sweep().requeued == 1
+    assert cluster.standing(begun.key).state == "waiting"
 
 
-def test_the_store_ends_idle_transactions(house):
+def test_the_store_ends_idle_transactions(cluster):
     @transaction()
     def timeout():
         return (yield Query("show idle_in_transaction_session_timeout"))
 
-    assert house.run(timeout()) == [("10s",)]
+    assert cluster.run(timeout()) == [("10s",)]
 
 
-def test_a_finish_creates_a_missing_day_of_history(house):
-    *_, begun = house.started()
-    for (name,) in house.sql(
+def test_a_finish_creates_a_missing_day_of_history(cluster):
+    *_, begun = cluster.started()
+    for (name,) in cluster.sql(
         "select inhrelid::regclass::text from pg_inherits where inhparent = 'rota.history'::regclass"
     ):
-        house.sql(f"drop table {name}")
-    assert house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")])) == {}
-    assert len(house.outcomes(begun.key.job_id)) == 1
+        cluster.sql(f"drop table {name}")
+    assert cluster.run(cluster.store.settle([End(begun.key, begun.fence, "succeeded")])) == {}
+    assert len(cluster.outcomes(begun.key.job_id)) == 1
 
 
-def test_paused_jobs_are_not_due(house):
-    house.submit(*(house.job() for _ in range(3)))
-    house.sql("update rota.job set paused = true where id = (select id from rota.job limit 1)")
-    jobs = house.run(house.store.status()).jobs
+def test_paused_jobs_are_not_due(cluster):
+    cluster.submit(*(cluster.job() for _ in range(3)))
+    cluster.sql("update rota.job set paused = true where id = (select id from rota.job limit 1)")
+    jobs = cluster.run(cluster.store.status()).jobs
     assert (jobs["scheduled"], jobs["paused"], jobs["due"]) == (3, 1, 2)
 
 
-def test_large_totals_are_marked_as_estimates(house, monkeypatch):
+def test_large_totals_are_marked_as_estimates(cluster, monkeypatch):
     monkeypatch.setattr("rota.sched.store.postgres.reading.lists.COUNTED", 2)
-    house.submit(*(house.job() for _ in range(5)))
-    view = house.run(house.store.status())
+    cluster.submit(*(cluster.job() for _ in range(5)))
+    view = cluster.run(cluster.store.status())
     assert {"jobs.scheduled", "jobs.due"} <= set(view.estimated)
     assert view.jobs["estimated"] is True
     assert view.jobs["due"] >= 3
 
 
-def test_the_estimate_of_paused_jobs_leaves_out_the_other_jobs(house, monkeypatch):
+def test_the_estimate_of_paused_jobs_leaves_out_the_other_jobs(cluster, monkeypatch):
     monkeypatch.setattr("rota.sched.store.postgres.reading.lists.COUNTED", 2)
-    house.submit(*(house.job() for _ in range(100)))
-    house.sql("update rota.job set paused = true where id in (select id from rota.job limit 10)")
-    house.sql("analyze rota.job")
-    view = house.run(house.store.status())
+    cluster.submit(*(cluster.job() for _ in range(100)))
+    cluster.sql("update rota.job set paused = true where id in (select id from rota.job limit 10)")
+    cluster.sql("analyze rota.job")
+    view = cluster.run(cluster.store.status())
     assert (view.jobs["scheduled"], view.jobs["paused"], "jobs.paused" in view.estimated) == (100, 10, True)
 
 
-def test_only_an_earlier_job_wakes_a_sleeping_scheduler(house, store_url):
-    scheduler = house.join()
-    house.submit(house.job(when=Once(after=30)))
-    house.claim(scheduler)
+def test_only_an_earlier_job_wakes_a_sleeping_scheduler(cluster, store_url):
+    scheduler = cluster.join()
+    cluster.submit(cluster.job(when=Once(after=30)))
+    cluster.claim(scheduler)
     with psycopg.connect(store_url, autocommit=True) as ear:
         ear.execute(f"listen {WAKE_CHANNEL}")
-        house.submit(house.job(when=Once(after=40)))
-        house.submit(house.job(when=Once(after=3)))
-        ((lane, seconds, queue, _),) = map(str.split, heard(ear, house))
+        cluster.submit(cluster.job(when=Once(after=40)))
+        cluster.submit(cluster.job(when=Once(after=3)))
+        ((lane, seconds, queue, _),) = map(str.split, heard(ear, cluster))
         assert (lane[:2], 0 < float(seconds) <= 3, queue) == ("@j", True, "mail")
 
 
-def test_schedulers_are_notified_of_members_that_join_and_leave(house, store_url):
+def test_schedulers_are_notified_of_nodes_that_join_and_leave(cluster, store_url):
     """Schedulers then share the lanes again."""
     with psycopg.connect(store_url, autocommit=True) as ear:
         ear.execute(f"listen {WAKE_CHANNEL}")
-        house.run(house.store.leave(house.join()))
-        assert heard(ear, house) == ["", ""]
+        cluster.run(cluster.store.leave(cluster.join()))
+        assert heard(ear, cluster) == ["", ""]
 
 
 DEAD = """
@@ -194,65 +194,65 @@ from generate_series(1, %s) n
 """
 
 
-def test_a_dead_run_that_is_alive_again_keeps_both_rows(house):
-    scheduler = house.join()
-    job = house.job()
-    house.submit(job)
-    (d,) = house.claim(scheduler)
+def test_a_dead_run_that_is_alive_again_keeps_both_rows(cluster):
+    scheduler = cluster.join()
+    job = cluster.job()
+    cluster.submit(job)
+    (d,) = cluster.claim(scheduler)
     key = RunKey(d.job_id, d.scheduled_for)
-    house.sql(DEAD, 1, 1)
-    house.sql("update rota.dead set job_id = %s, scheduled_for = %s", *key)
+    cluster.sql(DEAD, 1, 1)
+    cluster.sql("update rota.dead set job_id = %s, scheduled_for = %s", *key)
     which = DeadFilter(keys=[key])
-    done = house.run(house.store.redrive(which, Redrive("ann@here")))
+    done = cluster.run(cluster.store.redrive(which, Redrive("ann@here")))
     assert (done.runs, done.left) == ([], {key: ALIVE})
-    assert house.sql("select dispatch from rota.run") == [(d.dispatch,)]
-    assert house.run(house.store.discard(which, "discarded by ann@here")).runs == [key]
-    assert house.standing(key).state == "waiting"
-    assert house.sql("select count(*) from rota.dead") == [(0,)]
+    assert cluster.sql("select dispatch from rota.run") == [(d.dispatch,)]
+    assert cluster.run(cluster.store.discard(which, "discarded by ann@here")).runs == [key]
+    assert cluster.standing(key).state == "waiting"
+    assert cluster.sql("select count(*) from rota.dead") == [(0,)]
 
 
-def test_a_tick_that_dies_twice_keeps_its_latest_death(house):
-    *_, begun = house.started()
-    house.sql(DEAD, 1, 1)
-    house.sql("update rota.dead set job_id = %s, scheduled_for = %s", *begun.key)
+def test_a_tick_that_dies_twice_keeps_its_latest_death(cluster):
+    *_, begun = cluster.started()
+    cluster.sql(DEAD, 1, 1)
+    cluster.sql("update rota.dead set job_id = %s, scheduled_for = %s", *begun.key)
     end = End(begun.key, begun.fence, "dead", "once more", None, '{"attempt": 1}')
-    assert house.run(house.store.settle([end])) == {}
-    assert house.sql("select reason, jsonb_array_length(errors), queue from rota.dead") == [("once more", 1, "mail")]
+    assert cluster.run(cluster.store.settle([end])) == {}
+    assert cluster.sql("select reason, jsonb_array_length(errors), queue from rota.dead") == [("once more", 1, "mail")]
 
 
-def test_a_redrive_works_in_batches_and_skips_locked_runs(house, store_url):
-    house.submit()  # creates the queue
-    house.sql(DEAD, 1200, 1200)
+def test_a_redrive_works_in_batches_and_skips_locked_runs(cluster, store_url):
+    cluster.submit()  # creates the queue
+    cluster.sql(DEAD, 1200, 1200)
     with psycopg.connect(store_url) as other:
         other.execute("select from rota.dead order by died_at limit 10 for update")
-        first = house.run(house.store.redrive(DeadFilter(), Redrive("ann@here")))
+        first = cluster.run(cluster.store.redrive(DeadFilter(), Redrive("ann@here")))
         assert (len(first.runs), list(first.left.values()), first.total) == (490, [ELSEWHERE] * 10, 1200)
-        second = house.run(house.store.redrive(first.rest, Redrive("ann@here")))
-        last = house.run(house.store.redrive(second.rest, Redrive("ann@here")))
+        second = cluster.run(cluster.store.redrive(first.rest, Redrive("ann@here")))
+        last = cluster.run(cluster.store.redrive(second.rest, Redrive("ann@here")))
     assert (len(second.runs), len(last.runs), last.rest) == (500, 200, None)
-    assert house.sql("select count(*) from rota.dead") == [(10,)]
+    assert cluster.sql("select count(*) from rota.dead") == [(10,)]
 
 
-def test_expires_counts_from_the_time_when_a_redriven_run_is_ready(house):
-    house.submit()
-    house.sql(DEAD, 3, 3)
-    house.run(house.store.redrive(DeadFilter(queue="mail"), Redrive("ann@here", per_second=0.1)))
-    rows = house.sql(
+def test_expires_counts_from_the_time_when_a_redriven_run_is_ready(cluster):
+    cluster.submit()
+    cluster.sql(DEAD, 3, 3)
+    cluster.run(cluster.store.redrive(DeadFilter(queue="mail"), Redrive("ann@here", per_second=0.1)))
+    rows = cluster.sql(
         "select extract(epoch from expires_at - ready_at)::int, extract(epoch from ready_at - min(ready_at) over ())::int,"
         " policy from rota.run order by ready_at"
     )
     assert rows == [(60, n, {"expires": 60}) for n in (0, 10, 20)]
 
 
-def test_the_status_shows_the_last_death_and_the_dead_runs_of_each_queue(house, monkeypatch):
+def test_the_status_shows_the_last_death_and_the_dead_runs_of_each_queue(cluster, monkeypatch):
     monkeypatch.setattr("rota.sched.store.postgres.reading.lists.COUNTED_DEAD", 3)
-    house.submit(house.job(queue="other"), house.job())
-    assert house.run(house.store.status()).last_death is None
-    house.sql(DEAD, 10, 5)
-    house.sql(
+    cluster.submit(cluster.job(queue="other"), cluster.job())
+    assert cluster.run(cluster.store.status()).last_death is None
+    cluster.sql(DEAD, 10, 5)
+    cluster.sql(
         "update rota.dead set queue = 'other', reason = 'the last' where died_at = (select max(died_at) from rota.dead)"
     )
-    view = house.run(house.store.status())
+    view = cluster.run(cluster.store.status())
     assert view.last_death is not None
     death = [view.last_death[name] for name in ("queue", "handler", "reason")]
     assert death == ["other", "send", "the last"]
@@ -261,22 +261,22 @@ def test_the_status_shows_the_last_death_and_the_dead_runs_of_each_queue(house, 
     assert (view.dead, view.estimated) == (5, ["queues.mail.dead"])
 
 
-async def test_a_connection_that_was_lost_while_idle_is_replaced(house):
+async def test_a_connection_that_was_lost_while_idle_is_replaced(cluster):
     """The server may have restarted, for example. No statement was running, so the outcome of none is unknown."""
-    one, other = house.store.link("one"), house.store.async_link("other")
-    one.run(house.store.identity())
-    await other.run(house.store.identity())
-    house.sql(
+    one, other = cluster.store.connection("one"), cluster.store.async_connection("other")
+    one.run(cluster.store.identity())
+    await other.run(cluster.store.identity())
+    cluster.sql(
         "select pg_terminate_backend(pid) from pg_stat_activity where datname = current_database() and application_name in ('rota one', 'rota other')"
     )
-    one.run(house.store.identity())
-    await other.run(house.store.identity())
+    one.run(cluster.store.identity())
+    await other.run(cluster.store.identity())
     one.close()
     await other.close()
 
 
-def test_runs_of_a_deleted_worker_are_recovered(house):
-    _, worker, _, _ = house.started()
-    house.sql("delete from rota.member where id = %s", worker)
-    house.bed.pass_time(60)
-    assert house.sweep().requeued == 1
+def test_runs_of_a_deleted_worker_are_recovered(cluster):
+    _, worker, _, _ = cluster.started()
+    cluster.sql("delete from rota.member where id = %s", worker)
+    cluster.testbed.pass_time(60)
+    assert cluster.sweep().requeued == 1

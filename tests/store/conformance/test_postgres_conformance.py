@@ -1,4 +1,4 @@
-"""Runs the conformance suite on Postgres. Its fixture `house` is in conftest.py."""
+"""Runs the conformance suite on Postgres. Its fixture `cluster` is in conftest.py."""
 
 from contextlib import closing
 

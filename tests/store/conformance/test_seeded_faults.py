@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 import sqlalchemy as sa
 from rota.sched.store import conformance
-from rota.sched.store.conformance import House
+from rota.sched.store.conformance import Cluster
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.store import SqlStore
@@ -22,16 +22,16 @@ class NoFence(SqlStore):
     def settle(self, ends):
         runs = yield from self.runs_of({end.key for end in ends})
         fenced = [end._replace(fence=runs[end.key].fence) for end in ends if end.key in runs]
-        return (yield from super().settle(fenced).steps())
+        return (yield from super().settle(fenced).queries())
 
 
 class NoUniqueTick(SqlStore):
     """Claims a job, but leaves it due at another tick."""
 
     @transaction()
-    def claim(self, member, closed, limit):
+    def claim(self, node, closed, limit):
         jobs = [dict(row._mapping) for row in (yield Query(sa.select(t.job)))]
-        claimed = yield from super().claim(member, closed, limit).steps()
+        claimed = yield from super().claim(node, closed, limit).queries()
         if claimed.dispatches:
             now = yield from self.now()
             yield Query(sa.insert(t.job), [{**job, "scheduled_for": now} for job in jobs])
@@ -54,26 +54,26 @@ class HostClock(SqlStore):
         def steps():
             adjust, self.adjust = self.adjust, lambda now: now
             try:
-                return (yield from txn.steps())
+                return (yield from txn.queries())
             finally:
                 self.adjust = adjust
 
-        return replace(txn, steps=steps)
+        return replace(txn, queries=steps)
 
 
-class DeadMembersWork(SqlStore):
+class DeadNodesWork(SqlStore):
     """Does not check whether the caller is live."""
 
-    def check_live(self, member):
+    def check_live(self, node):
         yield from ()
 
 
 class Revived(SqlStore):
-    """A heartbeat makes a dead member live again."""
+    """A heartbeat makes a dead node live again."""
 
     @transaction()
-    def beat(self, member, stats, watermark=None):
-        return (yield from super().beat(member, stats, watermark).steps()) or (yield from self.now())
+    def beat(self, node, stats, watermark=None):
+        return (yield from super().beat(node, stats, watermark).queries()) or (yield from self.now())
 
 
 class RepeatedNumbers(SqlStore):
@@ -87,8 +87,8 @@ class RepeatedNumbers(SqlStore):
 class NoWatermark(SqlStore):
     """Forgets which messages the broker has confirmed."""
 
-    def beat(self, member, stats, watermark=None):
-        return super().beat(member, stats, None)
+    def beat(self, node, stats, watermark=None):
+        return super().beat(node, stats, None)
 
 
 FAULTS = {
@@ -96,8 +96,8 @@ FAULTS = {
     NoUniqueTick: "test_a_due_job_is_claimed_once",
     LostCommit: "test_a_finished_run_has_one_row_in_history",
     HostClock: "test_times_come_from_the_stores_clock_not_from_the_hosts",
-    DeadMembersWork: "test_a_dead_worker_cannot_begin_runs",
-    Revived: "test_a_heartbeat_does_not_revive_a_dead_member",
+    DeadNodesWork: "test_a_dead_worker_cannot_begin_runs",
+    Revived: "test_a_heartbeat_does_not_revive_a_dead_node",
     RepeatedNumbers: "test_dispatch_numbers_rise_from_claim_to_claim",
     NoWatermark: "test_only_unconfirmed_runs_of_a_dead_scheduler_are_adopted",
 }
@@ -108,9 +108,12 @@ FAULTS = {
 def test_a_store_with_a_fault_fails_the_test_that_names_it(fault, tmp_path):
     test = getattr(conformance, FAULTS[fault])
     for kind in (SqlStore, fault):
-        with closing(SqlTestbed(f"sqlite:///{tmp_path}/{kind.__name__}.db", kind)) as bed, closing(House(bed)) as house:
+        with (
+            closing(SqlTestbed(f"sqlite:///{tmp_path}/{kind.__name__}.db", kind)) as testbed,
+            closing(Cluster(testbed)) as cluster,
+        ):
             if kind is SqlStore:
-                test(house)
+                test(cluster)
             else:
                 with pytest.raises((AssertionError, pytest.fail.Exception, ValueError)):
-                    test(house)
+                    test(cluster)

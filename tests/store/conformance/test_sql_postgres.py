@@ -13,6 +13,6 @@ pytestmark = pytest.mark.tier("repeat")  # no URL selects this combination
 
 
 @pytest.fixture(scope="module")
-def bed(module_store_url):
-    with closing(SqlTestbed(module_store_url.replace("postgresql://", "postgresql+psycopg://"))) as bed:
-        yield bed
+def testbed(module_store_url):
+    with closing(SqlTestbed(module_store_url.replace("postgresql://", "postgresql+psycopg://"))) as testbed:
+        yield testbed

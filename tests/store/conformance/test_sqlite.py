@@ -27,15 +27,15 @@ from tests.store.sql_migrations import rows
 
 
 @pytest.mark.tier("repeat")
-def test_every_tick_ends_exactly_once(new_house):
-    machine.test_every_tick_ends_exactly_once(new_house)
+def test_every_tick_ends_exactly_once(new_cluster):
+    machine.test_every_tick_ends_exactly_once(new_cluster)
 
 
 @pytest.fixture(scope="module")
-def bed(tmp_path_factory):
+def testbed(tmp_path_factory):
     """The tests share one store, which is emptied before each, because that is quicker than a migration."""
-    with closing(SqlTestbed(f"sqlite:///{tmp_path_factory.mktemp('sqlite')}/jobs.db")) as bed:
-        yield bed
+    with closing(SqlTestbed(f"sqlite:///{tmp_path_factory.mktemp('sqlite')}/jobs.db")) as testbed:
+        yield testbed
 
 
 @pytest.fixture
@@ -44,43 +44,43 @@ def new_url(tmp_path):
 
 
 @pytest.fixture
-def connection(house):
-    return house.link._connection.connection.driver_connection
+def sqlite(cluster):
+    return cluster.connection._connection.connection.driver_connection
 
 
 @pytest.fixture
-def effort(connection):
+def effort(sqlite):
     """Counts the instructions of SQLite's virtual machine, in tens."""
     steps = []
-    connection.set_progress_handler(lambda: steps.append(None), 10)
+    sqlite.set_progress_handler(lambda: steps.append(None), 10)
     return lambda: len(steps)
 
 
-def test_a_sweep_recovers_more_runs_than_a_statement_has_parameters(house, connection):
+def test_a_sweep_recovers_more_runs_than_a_statement_has_parameters(cluster, sqlite):
     """By default, SQLite allows 32,766 parameters. A full queue has 20,000 runs."""
-    lost, scheduler = house.join(), house.join()
-    house.submit(*(house.job() for _ in range(1500)))
-    assert len(house.claim(lost, 1500)) == 1500
-    connection.setlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER, 1000)
-    house.lose(scheduler, lost)
-    assert [len(house.claim(scheduler)) for _ in range(4)] == [500, 500, 500, 0]
+    lost, scheduler = cluster.join(), cluster.join()
+    cluster.submit(*(cluster.job() for _ in range(1500)))
+    assert len(cluster.claim(lost, 1500)) == 1500
+    sqlite.setlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER, 1000)
+    cluster.lose(scheduler, lost)
+    assert [len(cluster.claim(scheduler)) for _ in range(4)] == [500, 500, 500, 0]
 
 
-def test_a_house_loses_a_member_even_if_the_test_has_taken_longer_than_a_lease(house):
-    lost, scheduler = house.join(), house.join()
-    house.bed.pass_time(60)
-    assert house.lose(scheduler, lost).dead_members == [lost]
+def test_a_house_loses_a_node_even_if_the_test_has_taken_longer_than_a_lease(cluster):
+    lost, scheduler = cluster.join(), cluster.join()
+    cluster.testbed.pass_time(60)
+    assert cluster.lose(scheduler, lost).dead_nodes == [lost]
 
 
-def test_a_reader_does_not_take_the_lock_of_the_writers(house, connection):
+def test_a_reader_does_not_take_the_lock_of_the_writers(cluster, sqlite):
     """Otherwise a process that reads in a loop would keep all others from writing."""
-    (ref,) = house.submit(house.job())
-    ((*_, path),) = connection.execute("pragma database_list")
-    with closing(sqlite3.connect(path)) as writer, closing(house.store.link("reader", 0.1)) as link:
+    (ref,) = cluster.submit(cluster.job())
+    ((*_, path),) = sqlite.execute("pragma database_list")
+    with closing(sqlite3.connect(path)) as writer, closing(cluster.store.connection("reader", 0.1)) as connection:
         writer.execute("begin immediate")
-        assert link.run(house.store.show(ref.id)).id == ref.id
-        assert len(link.run(house.store.find("job", Filter())).rows) == 1
-        assert link.run(house.store.status()).now
+        assert connection.run(cluster.store.show(ref.id)).id == ref.id
+        assert len(connection.run(cluster.store.find("job", Filter())).rows) == 1
+        assert connection.run(cluster.store.status()).now
 
 
 def test_a_new_store_does_not_import_alembic(new_url):

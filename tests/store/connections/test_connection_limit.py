@@ -18,10 +18,10 @@ from rota.cli.commands.doctor import examine
 from rota.sched import watchdog
 from rota.sched.base.errors import Unreachable
 from rota.sched.handlers.context import CURRENT
-from rota.sched.member.settings import Settings
 from rota.sched.model.policy import Policy
-from rota.sched.store import member_links, open_store
-from rota.sched.store.member_links import MemberLinks
+from rota.sched.node.settings import Settings
+from rota.sched.store import node_connections, open_store
+from rota.sched.store.node_connections import NodeConnections
 from rota.sched.store.postgres.connections import session
 from rota.sched.store.transaction import Query, transaction
 from rota.workers.attempts.judge_attempt import judge
@@ -68,7 +68,7 @@ def taken(few):
 @pytest.fixture
 def worker(place, few):
     with closing(open_store(few)) as store:
-        yield Worker(SimpleNamespace(house=place.house, store=store))
+        yield Worker(SimpleNamespace(cluster=place.cluster, store=store))
 
 
 async def write(worker, ctx):
@@ -171,7 +171,7 @@ async def test_idle_connections_close_while_another_transaction_stays_open(place
     await until_async(lambda: not place.sql(OPEN.format("handlers")))
 
 
-# The parts of a member.
+# The parts of a node.
 
 
 @transaction()
@@ -184,13 +184,13 @@ def own_name(first="select 1"):
 @on(POSTGRES)
 async def test_a_part_has_its_own_connection_only_while_it_is_busy(place, monkeypatch):
     monkeypatch.setattr(watchdog, "PING_SECONDS", 0.05)
-    monkeypatch.setattr(member_links, "TURN_SECONDS", 60.0)
-    links = MemberLinks(place.store, "part shared")
-    busy, calm = links.link("part busy"), links.link("part calm")
-    async with links.tended():
+    monkeypatch.setattr(node_connections, "TURN_SECONDS", 60.0)
+    connections = NodeConnections(place.store, "part shared")
+    busy, calm = connections.connection("part busy"), connections.connection("part calm")
+    async with connections.tended():
         assert await asyncio.gather(busy.run(own_name()), calm.run(own_name())) == ["rota part shared"] * 2
-        monkeypatch.setattr(member_links, "BUSY_RATE", 1)
-        monkeypatch.setattr(member_links, "BUSY_SECONDS", 0.5)
+        monkeypatch.setattr(node_connections, "BUSY_RATE", 1)
+        monkeypatch.setattr(node_connections, "BUSY_SECONDS", 0.5)
         assert await busy.run(own_name()) == "rota part busy"
         await until_async(lambda: place.sql(OPEN.format("part")) == ["rota part shared"])
     await until_async(lambda: not place.sql(OPEN.format("part")))
@@ -198,32 +198,34 @@ async def test_a_part_has_its_own_connection_only_while_it_is_busy(place, monkey
 
 @on(POSTGRES)
 async def test_a_part_that_waits_for_a_lock_holds_up_no_other(place):
-    links = MemberLinks(place.store, "shared")
-    async with links.tended():
+    connections = NodeConnections(place.store, "shared")
+    async with connections.tended():
         with place.engine.begin() as gate:
             gate.exec_driver_sql("select pg_advisory_xact_lock(1)")
-            waiting = asyncio.create_task(links.link("waiting").run(own_name("select pg_advisory_xact_lock(1)")))
+            waiting = asyncio.create_task(
+                connections.connection("waiting").run(own_name("select pg_advisory_xact_lock(1)"))
+            )
             await asyncio.sleep(0)
-            assert await links.link("other").run(own_name()) == "rota other"
+            assert await connections.connection("other").run(own_name()) == "rota other"
         assert await waiting == "rota shared"
 
 
 @on(POSTGRES)
 async def test_a_busy_part_keeps_sharing_if_the_server_refuses_its_connection(few, monkeypatch):
-    links = MemberLinks(open_store(few), "shared")
-    part = links.link("busy")
-    async with links.tended():
+    connections = NodeConnections(open_store(few), "shared")
+    part = connections.connection("busy")
+    async with connections.tended():
         await part.run(own_name())
-        monkeypatch.setattr(member_links, "BUSY_RATE", 1)
+        monkeypatch.setattr(node_connections, "BUSY_RATE", 1)
         with psycopg.connect(few):
             assert await part.run(own_name()) == "rota shared"
 
 
 @on(POSTGRES)
-def test_the_server_frees_the_sessions_of_a_member_that_a_proxy_has_lost(place, few, monkeypatch):
+def test_the_server_frees_the_sessions_of_a_node_that_a_proxy_has_lost(place, few, monkeypatch):
     monkeypatch.setattr(session, "FORGOTTEN_SECONDS", 1)
     store = open_store(few)
-    with closing(store.link("heartbeat")) as lost, closing(store.link("client")) as client:
+    with closing(store.connection("heartbeat")) as lost, closing(store.connection("client")) as client:
         assert (lost.run(own_name()), client.run(own_name())) == ("rota heartbeat", "rota client")
         until(lambda: not place.sql(OPEN.format("heartbeat")))
         assert (len(place.sql(OPEN.format("client"))) > 0, lost.run(own_name())) == (True, "rota heartbeat")
@@ -258,10 +260,10 @@ def test_doctor_says_that_the_store_is_out_of_connections(place, few, taken):
 
 
 @on(POSTGRES)
-def test_doctor_compares_the_need_of_the_members_with_the_limit(place, few):
-    member = place.house.join("worker")
-    place.house.run(place.store.beat(member, {"connections": 23}))
-    place.house.close()
+def test_doctor_compares_the_need_of_the_nodes_with_the_limit(place, few):
+    node = place.cluster.join("worker")
+    place.cluster.run(place.store.beat(node, {"connections": 23}))
+    place.cluster.close()
     check = until(lambda: (found := doctor(few)["connections"]).figures["used"] == 0 and found)
     assert (check.state, check.figures) == ("warning", {"limit": LIMIT, "used": 0, "rota": 0, "need": 23})
     assert "1 live process needs up to 23" in check.text
@@ -270,7 +272,10 @@ def test_doctor_compares_the_need_of_the_members_with_the_limit(place, few):
 
 @on(POSTGRES)
 def test_doctor_sees_the_limit_of_the_workers_role_from_another_one(place, few):
-    with closing(open_store(few).link("shared")) as worker, closing(place.store.link("shared")) as scheduler:
+    with (
+        closing(open_store(few).connection("shared")) as worker,
+        closing(place.store.connection("shared")) as scheduler,
+    ):
         worker.run(own_name())
         scheduler.run(own_name())
         assert doctor(place.url)["connections"].text.startswith("the connection limit of role few_")
@@ -282,23 +287,23 @@ def is_read_only(url):
 
 
 @on(POSTGRES)
-def test_doctor_names_a_read_only_database_in_place_of_the_missing_members(place):
+def test_doctor_names_a_read_only_database_in_place_of_the_missing_nodes(place):
     database = sa.make_url(place.url).database
-    place.house.sql(f"alter database {database} set default_transaction_read_only = on")
+    place.cluster.sql(f"alter database {database} set default_transaction_read_only = on")
     checks = doctor(place.url, "store")
     assert failures(checks) == ["store"]
     assert "is read-only" in checks["store"].text
     assert is_read_only(place.url)
-    place.house.sql(checks["store"].remedy.split("`")[1])
+    place.cluster.sql(checks["store"].remedy.split("`")[1])
     assert not is_read_only(place.url)
     assert doctor(place.url)["store"].state == "ok"
 
 
 @on(POSTGRES)
-def test_doctor_only_warns_if_its_own_role_is_read_only_and_members_work(place, few):
+def test_doctor_only_warns_if_its_own_role_is_read_only_and_nodes_work(place, few):
     place.sql(f"alter role {sa.make_url(few).username} set default_transaction_read_only = on")
     assert doctor(few)["store"].state == "failed"
-    place.house.join("worker")
+    place.cluster.join("worker")
     assert doctor(few)["store"].state == "warning"
     assert not is_read_only(few)
 

@@ -19,9 +19,9 @@ from rota.sched.base.errors import Unreachable
 from rota.sched.client.client import AsyncClient, Client
 from rota.sched.model.request import new_job
 from rota.sched.store import open_store
-from rota.sched.store.postgres.connections import link as postgres_link
+from rota.sched.store.postgres.connections import connection as postgres_connection
 from rota.sched.store.protocol import PATIENCE
-from rota.sched.store.shared_links import SharedLink
+from rota.sched.store.shared_connections import SharedConnection
 from rota.sched.store.views import Filter
 from rota.sched.timing.schedule import Once, after
 
@@ -127,7 +127,7 @@ def test_a_connection_that_a_proxy_has_forgotten_is_replaced(url, monkeypatch):
             return connection
 
     known, forgotten = [], []
-    monkeypatch.setattr(postgres_link, "IDLE_SECONDS", 0)
+    monkeypatch.setattr(postgres_connection, "IDLE_SECONDS", 0)
     with Forgetful(url) as relay, Client.open(relay.url) as client:
         client.submit(send.call())
         forgotten += known
@@ -142,11 +142,11 @@ def test_a_request_whose_commit_may_have_arrived_is_not_sent_again(url):
         txn, tries = replace(submit(client.store), single=False), []
 
         def steps():
-            tries.append((yield from txn.steps()))
+            tries.append((yield from txn.queries()))
             relay.cut()
 
         with pytest.raises(Unreachable) as raised:
-            client.run(replace(txn, steps=steps))
+            client.run(replace(txn, queries=steps))
     assert (len(tries), raised.value.unknown) == (1, True)
 
 
@@ -181,11 +181,13 @@ def test_a_client_keeps_its_timeout_if_a_job_is_locked(url, opened):
 
 
 def test_a_request_that_waits_for_other_threads_keeps_its_timeout(monkeypatch):
-    monkeypatch.setattr("rota.sched.store.shared_links.SHARE_SECONDS", BOUND)  # or a late request opens a second link
+    monkeypatch.setattr(
+        "rota.sched.store.shared_connections.SHARE_SECONDS", BOUND
+    )  # or a late request opens a second connection
     deadlines, entered, leave = [], threading.Event(), threading.Event()
 
     class Slow:
-        def link(self, *_):
+        def connection(self, *_):
             return self
 
         def run(self, txn):
@@ -195,10 +197,10 @@ def test_a_request_that_waits_for_other_threads_keeps_its_timeout(monkeypatch):
 
     txn = submit(open_store("sqlite:///unused.db"))
     with ThreadPoolExecutor(1) as thread:
-        link = SharedLink(Slow(), "test", 0.01)
-        thread.submit(link.run, txn)
+        connection = SharedConnection(Slow(), "test", 0.01)
+        thread.submit(connection.run, txn)
         entered.wait(BOUND)
-        assert gives_up(lambda: link.run(txn))
+        assert gives_up(lambda: connection.run(txn))
         leave.set()
     assert len(deadlines) == 1
 

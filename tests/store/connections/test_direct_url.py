@@ -10,8 +10,8 @@ import pytest
 from rota.sched.base.errors import UsageError
 from rota.sched.broker import open_broker
 from rota.sched.broker.conformance import Pair
-from rota.sched.member.direct_url import require_direct
-from rota.sched.member.settings import Settings
+from rota.sched.node.direct_url import require_direct
+from rota.sched.node.settings import Settings
 from rota.sched.store import open_store
 from rota.sched.store.postgres.connections.listener import Subscription
 

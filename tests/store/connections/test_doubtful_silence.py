@@ -139,7 +139,7 @@ def test_a_connection_that_is_silent_since_a_restart_gets_the_shorter_deadline(n
 @pytest.mark.parametrize("mode", ["session", "transaction"])
 def test_a_session_that_a_pooler_has_given_to_another_program_is_not_ended(place, make_pgbouncer, mode):
     pooler = make_pgbouncer(store=place.url, pool=4, mode=mode)
-    with connected(pooler.url) as (store, connection), store.seal(connection):
+    with connected(pooler.url) as (store, connection), store.forbid_commit(connection):
         driver = connection.connection.driver_connection
         remembered = [driver.watch.session, *[driver.backend] * (mode == "session")]
     strangers = [psycopg.connect(pooler.url, prepare_threshold=None) for _ in range(3)]
@@ -159,7 +159,7 @@ def test_logins_that_hang_cut_nothing_while_another_connection_works(place, monk
     with (
         Tunnel(place.url) as tunnel,
         connected(f"{tunnel.url}?connect_timeout=2") as (store, connection),
-        closing(store.link("heartbeat")) as heartbeat,
+        closing(store.connection("heartbeat")) as heartbeat,
     ):
         heartbeat.run(ping())
         beating = threading.Thread(
@@ -176,7 +176,7 @@ def test_logins_that_hang_cut_nothing_while_another_connection_works(place, monk
 
 @on_servers
 def test_a_check_waits_for_its_login_as_long_as_the_url_allows(place, monkeypatch):
-    monkeypatch.setattr("rota.sched.store.sql.link.CONNECT_SECONDS", 1)
+    monkeypatch.setattr("rota.sched.store.sql.connection.CONNECT_SECONDS", 1)
     with Tunnel(place.url) as tunnel, connected(f"{tunnel.url}?connect_timeout={BOUND:.0f}") as (_, connection):
         watch = getattr(connection.connection, "driver_connection", None).watch
         tunnel.logins.clear()
@@ -190,7 +190,7 @@ def test_a_check_waits_for_its_login_as_long_as_the_url_allows(place, monkeypatc
 async def test_a_request_that_a_tunnel_still_holds_is_not_cut_off(place, form, monkeypatch, caplog):
     asked = count_questions(monkeypatch)
     with Tunnel(place.url) as tunnel, closing(open_store(tunnel.url)) as store:
-        worker = Worker(type("Place", (), {"house": place.house, "store": store}))
+        worker = Worker(type("Place", (), {"cluster": place.cluster, "store": store}))
         (ctx,) = worker.begin()
         tunnel.rate = 100_000
         await in_block(ctx, form, f"insert into charge values (1, length('{'x' * 300_000}'))")
@@ -204,11 +204,11 @@ def test_a_small_request_on_a_socket_without_counters_gets_no_time_to_travel(sto
     with (
         Tunnel(store_url) as tunnel,
         closing(open_store(tunnel.url)) as store,
-        closing(store.link("heartbeat")) as link,
+        closing(store.connection("heartbeat")) as connection,
     ):
-        link.run(ping())
+        connection.run(ping())
         (lost,) = tunnel.silence(server_too=True)
-        link.run(ping())
+        connection.run(ping())
         until(lambda: lost.closed)
 
 
@@ -219,12 +219,12 @@ def test_a_statement_that_is_repeated_after_a_lost_answer_stays_unknown(store_ur
 
     with (
         LostCommits(store_url, {"write": "insert into"}, 1) as relay,
-        closing(open_store(relay.url).link("client")) as link,
+        closing(open_store(relay.url).connection("client")) as connection,
     ):
-        database = link.connection().info.dbname
-        link.connection().execute(f"alter database {database} set default_transaction_read_only = on")
+        database = connection.driver_connection().info.dbname
+        connection.driver_connection().execute(f"alter database {database} set default_transaction_read_only = on")
         with pytest.raises(Unreachable, match="read-only") as raised:
-            link.run(write())
+            connection.run(write())
     assert raised.value.unknown
 
 

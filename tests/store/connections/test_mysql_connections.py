@@ -52,28 +52,28 @@ def plain(tmp_path_factory):
 async def encrypted(url, kind):
     """Whether a connection of this kind has TLS."""
     store = open_store(url)
-    if kind == "link":
-        link = store.link("test")
+    if kind == "connection":
+        connection = store.connection("test")
         try:
-            return bool(link.run(execute(CIPHER))[0][1])
+            return bool(connection.run(execute(CIPHER))[0][1])
         finally:
-            link.close()
+            connection.close()
     if kind == "handler":
         engine = store.engine("test", 1)
         try:
-            with engine.connect() as connection:
-                return bool(connection.execute(CIPHER).one()[1])
+            with engine.connect() as driver:
+                return bool(driver.execute(CIPHER).one()[1])
         finally:
             engine.dispose()
     engine = store.async_engine("test", 1)
     try:
-        async with engine.connect() as connection:
-            return bool((await connection.execute(CIPHER)).one()[1])
+        async with engine.connect() as driver:
+            return bool((await driver.execute(CIPHER)).one()[1])
     finally:
         await engine.dispose()
 
 
-each_kind = pytest.mark.parametrize("kind", ["link", "handler", "async handler"])
+each_kind = pytest.mark.parametrize("kind", ["connection", "handler", "async handler"])
 
 
 @each_kind
@@ -90,7 +90,7 @@ async def test_every_connection_has_the_tls_of_the_url(secure, folder, kind):
 async def test_no_connection_trusts_a_certificate_of_another_authority_or_host(secure, folder, kind, options):
     with pytest.raises((Unreachable, sa.exc.OperationalError)) as raised:
         await encrypted(f"{secure}?{options.format(folder)}", kind)
-    assert ("ssl-ca=FILE" if kind == "link" else "CERTIFICATE_VERIFY_FAILED") in str(raised.value)
+    assert ("ssl-ca=FILE" if kind == "connection" else "CERTIFICATE_VERIFY_FAILED") in str(raised.value)
 
 
 @each_kind
@@ -123,9 +123,13 @@ def test_a_read_only_connection_is_left(mariadb_url):
 
 
 def test_a_connection_that_is_left_keeps_no_lock(mariadb_server):
-    with database_on(mariadb_server) as url, closing(open_store(url)) as store, closing(store.link("test")) as link:
+    with (
+        database_on(mariadb_server) as url,
+        closing(open_store(url)) as store,
+        closing(store.connection("test")) as connection,
+    ):
         store.migrate()
-        link.run(execute(sa.text("set session transaction read only")))
+        connection.run(execute(sa.text("set session transaction read only")))
 
         def steps():
             yield Query("select count(*) from rota_job")
@@ -133,13 +137,13 @@ def test_a_connection_that_is_left_keeps_no_lock(mariadb_server):
 
         gc.disable()  # it would close the connection at some time
         try:
-            link.run(Transaction("write", steps, pinned=True))
-            link.run(execute(sa.text("set session lock_wait_timeout = 10")))
-            link.run(execute(sa.text("alter table rota_job comment 'free'")))
+            connection.run(Transaction("write", steps, use_indexes=True))
+            connection.run(execute(sa.text("set session lock_wait_timeout = 10")))
+            connection.run(execute(sa.text("alter table rota_job comment 'free'")))
         finally:
             gc.enable()
         comment = "select table_comment from information_schema.tables where table_schema = database() and table_name = 'rota_job'"
-        assert link.run(execute(sa.text(comment))) == [("free",)]
+        assert connection.run(execute(sa.text(comment))) == [("free",)]
 
 
 def test_an_open_transaction_does_not_keep_a_database_of_the_tests(mariadb_server):

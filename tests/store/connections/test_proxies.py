@@ -50,7 +50,7 @@ def through(store_url, make_pgbouncer, monkeypatch):
     def url(way, **options):
         if way != "proxy":
             return store_url if way == "direct" else make_pgbouncer(store=store_url, mode=way, **options).url
-        monkeypatch.setattr(proxy, "Link", Inventing)
+        monkeypatch.setattr(proxy, "Connection", Inventing)
         parts = urlsplit(store_url)
         port = stack.enter_context(proxy.Proxy(parts.port)).port
         netloc = f"{parts.netloc.rpartition(':')[0]}:{port}"
@@ -74,9 +74,9 @@ def dialed(monkeypatch):
 
 
 def is_pooled(url):
-    with closing(open_store(url).link("test", BOUND)) as link:
-        link.connection()
-        return link.pooled
+    with closing(open_store(url).connection("test", BOUND)) as connection:
+        connection.driver_connection()
+        return connection.pooled
 
 
 def listening_sessions(url, count):
@@ -89,19 +89,19 @@ def listening_sessions(url, count):
 @pytest.mark.parametrize(("way", "trials"), [("direct", 0), ("proxy", 4), ("session", 4), ("transaction", 1)])
 async def test_only_a_shared_session_counts_as_pooled(through, dialed, way, trials):
     store, pooled = open_store(through(way, pool=8)), way == "transaction"
-    link, awaited = store.link("test", BOUND), store.async_link("test", BOUND)
+    connection, awaited = store.connection("test", BOUND), store.async_connection("test", BOUND)
     engine, async_engine = store.engine("test", 1), store.async_engine("test", 1)
     try:
-        found = [link.connection(), await awaited.connection()]
-        with engine.connect() as connection:
-            found.append(connection.connection.driver_connection)
-        async with async_engine.connect() as connection:
-            found.append((await connection.get_raw_connection()).driver_connection)
+        found = [connection.driver_connection(), await awaited.driver_connection()]
+        with engine.connect() as driver:
+            found.append(driver.connection.driver_connection)
+        async with async_engine.connect() as driver:
+            found.append((await driver.get_raw_connection()).driver_connection)
         assert [each.prepare_threshold is None for each in found] == [pooled] * 4
-        assert (link.pooled, awaited.pooled, dialed.count("trial")) == (pooled, pooled, trials)
+        assert (connection.pooled, awaited.pooled, dialed.count("trial")) == (pooled, pooled, trials)
         assert found[0].execute("select pg_listening_channels()").fetchall() == []
     finally:
-        link.close()
+        connection.close()
         engine.dispose()
         await asyncio.gather(awaited.close(), async_engine.dispose())
 
@@ -161,7 +161,7 @@ def test_a_session_behind_a_proxy_keeps_its_role_and_name_after_a_transaction(th
     engine = store.engine("test", 1)
     try:
         for _ in range(2):
-            with engine.connect() as connection, connection.begin(), store.seal(connection):
+            with engine.connect() as connection, connection.begin(), store.forbid_commit(connection):
                 found = connection.exec_driver_sql("select current_user, current_setting('application_name')").one()
                 assert tuple(found) == ("pg_monitor", "rota test")
     finally:

@@ -37,13 +37,13 @@ SETTINGS = {
 
 
 @pytest.fixture
-def strange_house(house, store_url):
-    """A house whose database has its own settings, which apply to new sessions."""
+def strange_cluster(cluster, store_url):
+    """A cluster whose database has its own settings, which apply to new sessions."""
     name = sql.Identifier(psycopg.conninfo.conninfo_to_dict(store_url)["dbname"])
     for setting, value in SETTINGS.items():
-        house.bed.sql(sql.SQL("alter database {} set {} = {}").format(name, sql.Identifier(setting), value))
-    house.link.close()
-    return house
+        cluster.testbed.sql(sql.SQL("alter database {} set {} = {}").format(name, sql.Identifier(setting), value))
+    cluster.connection.close()
+    return cluster
 
 
 @transaction()
@@ -53,25 +53,25 @@ def in_force(*names):
     return dict(rows)
 
 
-def test_rota_does_not_depend_on_the_settings_of_its_database(strange_house):
-    house = strange_house
-    scheduler, worker = house.join(), house.join("worker")
-    job = house.job(when=Schedule(every=1), args='{"who":"Zoë Ł"}', name="Ł")
-    house.submit(job)
-    house.bed.pass_time(3)
-    begun = house.begin(worker, *house.claim(scheduler))
-    assert house.run(house.store.settle([End(begun[0].key, begun[0].fence, "dead", "Łost", None, '{"n":1}')])) == {}
-    assert house.run(house.store.status()).dead == 1
-    assert house.shown(job.id).job["args"] == {"who": "Zoë Ł"}
-    assert house.recover(scheduler).dead_members == []
+def test_rota_does_not_depend_on_the_settings_of_its_database(strange_cluster):
+    cluster = strange_cluster
+    scheduler, worker = cluster.join(), cluster.join("worker")
+    job = cluster.job(when=Schedule(every=1), args='{"who":"Zoë Ł"}', name="Ł")
+    cluster.submit(job)
+    cluster.testbed.pass_time(3)
+    begun = cluster.begin(worker, *cluster.claim(scheduler))
+    assert cluster.run(cluster.store.settle([End(begun[0].key, begun[0].fence, "dead", "Łost", None, '{"n":1}')])) == {}
+    assert cluster.run(cluster.store.status()).dead == 1
+    assert cluster.shown(job.id).job["args"] == {"who": "Zoë Ł"}
+    assert cluster.recover(scheduler).dead_nodes == []
 
 
-@pytest.mark.usefixtures("strange_house")
+@pytest.mark.usefixtures("strange_cluster")
 @pytest.mark.parametrize("pooled", [False, True])
 def test_transactions_use_the_settings_of_rota(store_url, make_pgbouncer, pooled):
     url = make_pgbouncer(store=store_url).url if pooled else store_url
-    with closing(open_store(url).link("test")) as link:
-        found = link.run(in_force("transaction_isolation", "synchronous_commit", "lock_timeout", "DateStyle"))
+    with closing(open_store(url).connection("test")) as connection:
+        found = connection.run(in_force("transaction_isolation", "synchronous_commit", "lock_timeout", "DateStyle"))
     assert found == {
         "transaction_isolation": "read committed",
         "synchronous_commit": "on",
@@ -80,7 +80,7 @@ def test_transactions_use_the_settings_of_rota(store_url, make_pgbouncer, pooled
     }
 
 
-def test_the_statements_of_workers_are_planned_once_even_for_single_runs(house):
+def test_the_statements_of_workers_are_planned_once_even_for_single_runs(cluster):
     plans = (
         "select sum(custom_plans)::int, sum(generic_plans)::int from pg_prepared_statements where statement ~ 'xfence'"
     )
@@ -90,9 +90,9 @@ def test_the_statements_of_workers_are_planned_once_even_for_single_runs(house):
         return (yield Query(plans))[0]
 
     for _ in range(15):
-        *_, begun = house.started()
-        house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")]))
-    custom, generic = house.run(planned())
+        *_, begun = cluster.started()
+        cluster.run(cluster.store.settle([End(begun.key, begun.fence, "succeeded")]))
+    custom, generic = cluster.run(planned())
     assert (custom, generic > 0) == (0, True)
 
 

@@ -37,7 +37,7 @@ def rows(url, sql):
 
 
 def answered(call):
-    """Repeats a call as members do. On a busy machine, a healthy host can miss a short `connect_timeout` too."""
+    """Repeats a call as nodes do. On a busy machine, a healthy host can miss a short `connect_timeout` too."""
 
     def once():
         with suppress(Unreachable, sa.exc.OperationalError):
@@ -126,13 +126,13 @@ def test_a_wrong_list_is_refused_with_its_cause(place, cause):
     assert "hunter2" not in str(refused.value)
 
 
-def test_the_timeouts_of_the_url_reach_links_and_pools(store_url):
+def test_the_timeouts_of_the_url_reach_connections_and_pools(store_url):
     wanted = {"connect_timeout": "17", "tcp_user_timeout": "123000", "keepalives_idle": "7"}
     store = open_store(store_url + "?" + "&".join(map("=".join, wanted.items())))
     engine = store.engine("test", 1)
-    with closing(store.link("test")) as link, engine.connect() as pooled:
-        for connection in (link.connection(), pooled.connection.driver_connection):
-            assert wanted.items() <= conninfo_to_dict(connection.info.dsn).items()
+    with closing(store.connection("test")) as connection, engine.connect() as pooled:
+        for driver in (connection.driver_connection(), pooled.connection.driver_connection):
+            assert wanted.items() <= conninfo_to_dict(driver.info.dsn).items()
     engine.dispose()
 
 
@@ -151,15 +151,15 @@ async def test_every_connection_passes_a_closed_and_a_silent_host(empty_store_ur
         ports = process.free_port(), silent.getsockname()[1]
         store = open_store(behind(empty_store_url, *ports, options="?connect_timeout=2"))
         answered(store.migrate)
-        engine, link = store.async_engine("test", 1), store.async_link("test")
+        engine, connection = store.async_engine("test", 1), store.async_connection("test")
 
         async def both():
             with suppress(Unreachable, sa.exc.OperationalError):
-                async with engine.connect() as connection:
-                    return await connection.scalar(sa.text("select 1")) + await link.run(ask("select 1"))
+                async with engine.connect() as driver:
+                    return await driver.scalar(sa.text("select 1")) + await connection.run(ask("select 1"))
 
         assert await until_async(both) == 2
-        await link.close()
+        await connection.close()
         await engine.dispose()
 
 
@@ -167,16 +167,16 @@ def test_if_no_host_answers_the_error_names_each(store_url):
     ports, parts = (process.free_port(), process.free_port()), urlsplit(store_url)
     store = open_store(f"postgresql://user:hunter2@127.0.0.1:{ports[0]},127.0.0.1:{ports[1]}{parts.path}")
     with pytest.raises(Unreachable, match=rf"{ports[0]} \(Connection refused\), .*{ports[1]} \(") as failed:
-        store.link("test").run(ask("select 1"))
+        store.connection("test").run(ask("select 1"))
     assert "hunter2" not in str(failed.value)
 
 
 def test_a_server_that_becomes_read_only_is_left_without_an_error(pair):
     old, new, store = pair
-    with closing(store.link("test")) as link:
-        answered(lambda: link.run(ask(WRITE)))
+    with closing(store.connection("test")) as connection:
+        answered(lambda: connection.run(ask(WRITE)))
         set_for_all(old, "default_transaction_read_only", "on")
-        until(lambda: link.run(ask(WRITE)) == port(new))
+        until(lambda: connection.run(ask(WRITE)) == port(new))
 
 
 @pytest.mark.parametrize("fault", [Postgres.freeze, lose_standby], ids=["silent", "deposed"])
@@ -184,7 +184,7 @@ def test_a_handlers_transaction_and_the_idle_connections_leave_a_former_primary(
     old, new, _ = pair
     store = open_store(behind(new.url, port(old), options="?connect_timeout=3"))
     engine = store.engine("test", 2)
-    with closing(store.link("test")) as idle:
+    with closing(store.connection("test")) as idle:
         set_for_all(new, "default_transaction_read_only", "on")
         assert answered(lambda: idle.run(ask(PORT))) == port(old)
         with answered(engine.connect) as connection, answered(engine.connect):
@@ -200,19 +200,19 @@ def test_a_handlers_transaction_and_the_idle_connections_leave_a_former_primary(
 
 async def test_the_listener_follows_the_other_connections(pair):
     old, new, store = pair
-    listener, link = (
+    listener, connection = (
         asyncio.create_task(scheduling_of(store).listen(lambda: None, lambda _: None)),
-        store.async_link("test"),
+        store.async_connection("test"),
     )
     await until_async(lambda: store.listening)
     lose_standby(old)
     with pytest.raises(Unreachable, match="another host") as failed:
-        await link.run(ask(WRITE))
+        await connection.run(ask(WRITE))
     assert failed.value.unknown
     await until_async(lambda: rows(new.url, "select 1 from pg_stat_activity where application_name = 'rota listen'"))
     listener.cancel()
     await asyncio.wait([listener])
-    await link.close()
+    await connection.close()
 
 
 def test_a_job_that_only_the_new_primary_has_is_found(pair):
@@ -227,8 +227,8 @@ def test_a_job_that_only_the_new_primary_has_is_found(pair):
 
 def test_a_slow_statement_stays_on_the_newest_primary(pair):
     old, new, _ = pair
-    with closing(open_store(behind(old.url, port(new), options=PATIENT)).link("test")) as link:
-        assert link.run(ask(f"{PORT} from pg_sleep(2)")) == port(new)
+    with closing(open_store(behind(old.url, port(new), options=PATIENT)).connection("test")) as connection:
+        assert connection.run(ask(f"{PORT} from pg_sleep(2)")) == port(new)
 
 
 def test_a_commit_that_someone_cancels_still_waits_for_the_standby(pair):
@@ -236,8 +236,8 @@ def test_a_commit_that_someone_cancels_still_waits_for_the_standby(pair):
     old, _, _ = pair
     lose_standby(old)
     quiet = f"{old.url}?options=-cclient_min_messages%3Derror"
-    with closing(open_store(quiet).link("test")) as link, ThreadPoolExecutor(1) as pool:
-        written = pool.submit(link.run, ask(WRITE))
+    with closing(open_store(quiet).connection("test")) as connection, ThreadPoolExecutor(1) as pool:
+        written = pool.submit(connection.run, ask(WRITE))
         ((pid,),) = until(lambda: rows(old.url, WAITS))
         rows(old.url, f"select pg_cancel_backend({pid})")
         until(lambda: written.done() or rows(old.url, f"{WAITS} and query like '%emit_message%'"))
@@ -251,7 +251,7 @@ async def test_a_cancelled_task_does_not_cancel_its_commit(pair):
     old, _, _ = pair
     before = rows(old.url, "select count(*) from mark")
     lose_standby(old)
-    writing = asyncio.create_task(open_store(old.url).async_link("test").run(ask(WRITE)))
+    writing = asyncio.create_task(open_store(old.url).async_connection("test").run(ask(WRITE)))
     await until_async(lambda: rows(old.url, WAITS))
     writing.cancel()
     await asyncio.wait([writing])

@@ -55,7 +55,7 @@ def store(relay):
 @pytest.fixture
 def worker(place, store):
     """A worker whose handlers reach the store through the relay."""
-    return Worker(SimpleNamespace(house=place.house, store=store))
+    return Worker(SimpleNamespace(cluster=place.cluster, store=store))
 
 
 async def in_block(ctx, form, *steps):
@@ -213,7 +213,7 @@ def test_the_watchdog_borrows_a_connection_if_the_server_refuses_a_new_one(place
     with ExitStack() as stack:
         stack.callback(place.sql, f"drop role {role}")
         stack.callback(engine.dispose)
-        stack.enter_context(closing(heartbeat := store.link("heartbeat"))).run(ping())
+        stack.enter_context(closing(heartbeat := store.connection("heartbeat"))).run(ping())
         with engine.connect() as connection:
             relay.silence("rota writes", server_too=True)
             with pytest.raises(sa.exc.OperationalError, match="got no answer"):

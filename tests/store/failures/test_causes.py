@@ -32,10 +32,10 @@ DIFFERENT = [
 ]
 
 
-def kill(house, reasons):
-    house.submit(*(house.job() for _ in reasons))
-    runs = house.begin(house.join("worker"), *house.claim(house.join()))
-    house.run(house.store.settle([End(r.key, r.fence, "dead", why) for r, why in zip(runs, reasons, strict=True)]))
+def kill(cluster, reasons):
+    cluster.submit(*(cluster.job() for _ in reasons))
+    runs = cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join()))
+    cluster.run(cluster.store.settle([End(r.key, r.fence, "dead", why) for r, why in zip(runs, reasons, strict=True)]))
 
 
 @on_every_store
@@ -43,7 +43,7 @@ def test_each_cause_selects_exactly_its_runs(place):
     groups = [[text.format(each) for each in values] for text, *values in ALIKE] + [[each] for each in DIFFERENT]
     groups.append(["GET /a"])  # earlier releases print its cause for the next one, too
     groups.append([f"GET /{'7' * 300} was refused"])
-    kill(place.house, [reason for group in groups for reason in group])
+    kill(place.cluster, [reason for group in groups for reason in group])
     with Client.open(place.url) as client:
         rows = list(client.causes())
         found = [sorted(run["reason"] for run in client.dead(cause=row["cause"])) for row in rows]
@@ -54,7 +54,7 @@ def test_each_cause_selects_exactly_its_runs(place):
 @on_every_store
 def test_a_cause_of_an_earlier_release_selects_its_runs(place):
     long = "order 7 " + "is late " * 40
-    kill(place.house, ["order 7 failed at a.example.com", "order 8 failed at b.example.com", long])
+    kill(place.cluster, ["order 7 failed at a.example.com", "order 8 failed at b.example.com", long])
     with Client.open(place.url) as client:
         assert len(list(client.dead(cause="order #  failed at a.example.com"))) == 1
         assert len(client.redrive(cause="order # failed at b.example.com")) == 1

@@ -16,15 +16,15 @@ pytestmark = pytest.mark.tier("core")
 
 @on_every_store
 def test_a_redrive_changes_one_argument_or_warns_of_those_that_it_drops(place, monkeypatch):
-    house = place.house
-    scheduler, worker = house.join(), house.join("worker")
+    cluster = place.cluster
+    scheduler, worker = cluster.join(), cluster.join("worker")
 
     def die():
-        runs = [run for each in house.claim(scheduler) for run in house.begins(worker, each).begun]
-        house.run(house.store.settle([End(run.key, run.fence, "dead") for run in runs]))
+        runs = [run for each in cluster.claim(scheduler) for run in cluster.begins(worker, each).begun]
+        cluster.run(cluster.store.settle([End(run.key, run.fence, "dead") for run in runs]))
         return sorted((run["args"] for run in client.dead()), key=str)
 
-    with closing(Client(house.store, "ann")) as client:
+    with closing(Client(cluster.store, "ann")) as client:
         jobs = client.submit_many(Call("send", {"n": n, "to": "a"}, "mail") for n in (1, 2))
         die()
         client.redrive(everything=True, set_arg={"to": None})

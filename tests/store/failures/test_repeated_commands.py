@@ -29,14 +29,14 @@ def client(place):
 @pytest.fixture
 def kill(place):
     """Submits some jobs, lets all due runs die, and returns them."""
-    house = place.house
-    scheduler, worker = house.join(), house.join("worker")
+    cluster = place.cluster
+    scheduler, worker = cluster.join(), cluster.join("worker")
 
     def kill(new=0):
         for _ in range(new):
-            house.submit(house.job())
-        runs = house.begin(worker, *house.claim(scheduler))
-        house.run(house.store.settle([End(run.key, run.fence, "dead", "broken") for run in runs]))
+            cluster.submit(cluster.job())
+        runs = cluster.begin(worker, *cluster.claim(scheduler))
+        cluster.run(cluster.store.settle([End(run.key, run.fence, "dead", "broken") for run in runs]))
         return [str(run.key) for run in runs]
 
     return kill

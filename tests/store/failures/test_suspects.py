@@ -11,18 +11,18 @@ pytestmark = pytest.mark.tier("core")
 @on_every_store
 @pytest.mark.parametrize("losses", [1, 2])
 def test_a_suspect_keeps_its_message_until_its_turn(place, losses):
-    house = place.house
-    scheduler, worker, dispatch, _ = house.started()
+    cluster = place.cluster
+    scheduler, worker, dispatch, _ = cluster.started()
     for n in range(losses):
         if n:
-            house.begin(worker, dispatch)
-        house.lose(scheduler, worker)
-        worker, (dispatch,) = house.join("worker"), house.claim(scheduler)
-    house.submit(house.job())
-    refs = [(RunKey(each.job_id, each.scheduled_for), each.dispatch) for each in (dispatch, *house.claim(scheduler))]
-    begins = house.run(house.store.begin(worker, refs, suspects=False))
+            cluster.begin(worker, dispatch)
+        cluster.lose(scheduler, worker)
+        worker, (dispatch,) = cluster.join("worker"), cluster.claim(scheduler)
+    cluster.submit(cluster.job())
+    refs = [(RunKey(each.job_id, each.scheduled_for), each.dispatch) for each in (dispatch, *cluster.claim(scheduler))]
+    begins = cluster.run(cluster.store.begin(worker, refs, suspects=False))
     assert len(begins.begun) == 3 - losses
     if losses == 2:
         standing = begins.refused[refs[0][0]]
         assert (standing.suspect, standing.state, standing.dispatch) == (True, "waiting", dispatch.dispatch)
-        assert [run.losses for run in house.begin(worker, dispatch)] == [2]
+        assert [run.losses for run in cluster.begin(worker, dispatch)] == [2]

@@ -12,15 +12,15 @@ pytestmark = pytest.mark.tier("core")
 @pytest.mark.parametrize(("real", "swept", "left"), [(0, False, 0), (0, True, 0), (1, True, 1), (2, True, 0)])
 async def test_the_loss_does_not_count(place, real, swept, left):
     """A redrive revives a run that the sweep has declared poison, and that clears its real losses, too."""
-    house = place.house
-    scheduler, worker, _, begun = house.started()
+    cluster = place.cluster
+    scheduler, worker, _, begun = cluster.started()
     for _ in range(real):
-        house.lose(scheduler, worker)
-        (begun,) = house.begin(worker := house.join("worker"), *house.claim(scheduler))
+        cluster.lose(scheduler, worker)
+        (begun,) = cluster.begin(worker := cluster.join("worker"), *cluster.claim(scheduler))
     if swept:
-        house.lose(scheduler, worker)
-    link = place.store.async_link("test")
-    await undo_losses(place.store, link, worker, [begun])
-    await link.close()
-    (again,) = house.begin(house.join("worker"), *house.claim(scheduler))
+        cluster.lose(scheduler, worker)
+    connection = place.store.async_connection("test")
+    await undo_losses(place.store, connection, worker, [begun])
+    await connection.close()
+    (again,) = cluster.begin(cluster.join("worker"), *cluster.claim(scheduler))
     assert (again.key, again.attempt, again.losses) == (begun.key, 1, left)

@@ -14,33 +14,33 @@ BATCH = 10
 
 
 @pytest.fixture
-def claims(house):
+def claims(cluster):
     """Lets a scheduler that has just had jobs of a limit claim further ones. Returns how many start without being held."""
 
     def claim(gate, *keys, scheduler=None, limits=("api",), **job):
-        member = scheduler or gate.scheduler
-        house.claim(member, limit=0)
-        me = house.scheduling.scheduler(member)
-        house.run(house.scheduling.claim(member, (), 0))
+        node = scheduler or gate.scheduler
+        cluster.claim(node, limit=0)
+        me = cluster.scheduling.scheduler(node)
+        cluster.run(cluster.scheduling.claim(node, (), 0))
         gate.submit(*keys, **job)
         me.parts, me.held.limits, me.held.claimed, me.held.tight_until = range(64), limits, BATCH, 0.0
         me.set_lanes(())
         me.polls, me.load, me.expected_at = pacing.Polls(at=math.inf, asleep=False), pacing.Load(awake=True), 0.0
-        return len(house.run(house.scheduling.claim(member, (), BATCH)).dispatches)
+        return len(cluster.run(cluster.scheduling.claim(node, (), BATCH)).dispatches)
 
     return claim
 
 
-def test_two_schedulers_share_the_room_and_hold_the_rest(house, claims):
-    gate, other = _Gate(house, Limit("api", running=25)), house.join()
+def test_two_schedulers_share_the_room_and_hold_the_rest(cluster, claims):
+    gate, other = _Gate(cluster, Limit("api", running=25)), cluster.join()
     started = [claims(gate, *range(BATCH), scheduler=each) for each in (gate.scheduler, other, gate.scheduler)]
     assert started == [10, 10, 0]
     assert gate.states() == {"waiting": 20, "held": 10}
     assert gate.change()["api"]["active"] == 20
 
 
-def test_a_new_job_does_not_overtake_a_held_run(house, claims):
-    gate = _Gate(house, Limit("api", running=1000))
+def test_a_new_job_does_not_overtake_a_held_run(cluster, claims):
+    gate = _Gate(cluster, Limit("api", running=1000))
     assert claims(gate, 1, limits=()) == 0
     assert claims(gate, 2) == 0
     assert gate.states() == {"held": 2}
@@ -61,7 +61,7 @@ def test_a_new_job_does_not_overtake_a_held_run(house, claims):
         (Limit("api", running=1000, breaker=Breaker(on=(OSError,))), None, 0),
     ],
 )
-def test_a_claim_starts_a_run_only_if_nothing_could_hold_it(house, claims, limit, change, starts):
-    gate = _Gate(house, limit)
+def test_a_claim_starts_a_run_only_if_nothing_could_hold_it(cluster, claims, limit, change, starts):
+    gate = _Gate(cluster, limit)
     gate.change(change)
     assert claims(gate, 1, 1, 1, tenant="acme") == starts

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from rota.sched.model.limits import PauseLimit, SetLimit
-from rota.sched.store.common.limits.find_turns import Bookmarks, look
+from rota.sched.store.common.limits.next_starts import Bookmarks, look
 from rota.sched.store.transaction import Query, transaction
 
 HOLD = """
@@ -21,7 +21,7 @@ where relnamespace = 'rota'::regnamespace and (relname like 'run%%' or relname l
 """
 
 
-@transaction(pinned=True)
+@transaction(use_indexes=True)
 def _rows_of_a_look(store):
     now = yield from store.lock_turns()
     ((before,),) = yield Query(READ, [])
@@ -32,37 +32,40 @@ def _rows_of_a_look(store):
 
 
 @pytest.mark.parametrize("gates", ['["mail", ["queue:mail", "N"]]', '["mail", ["tenant:N", ""]]'])
-def test_a_look_reads_no_more_rows_among_10_000_groups_than_among_500(house, gates):
-    house.sql("""insert into rota.limits (name, key, own) values ('queue:mail', 'tenant', '{"running": 16}')""")
+def test_a_look_reads_no_more_rows_among_10_000_groups_than_among_500(cluster, gates):
+    cluster.sql("""insert into rota.limits (name, key, own) values ('queue:mail', 'tenant', '{"running": 16}')""")
 
     def cost(first, last):
-        house.sql(HOLD, gates, first, last)
-        house.sql(TENANTS, first, last)
-        house.sql("analyze rota.run, rota.limits")
-        return house.run(_rows_of_a_look(house.store))
+        cluster.sql(HOLD, gates, first, last)
+        cluster.sql(TENANTS, first, last)
+        cluster.sql("analyze rota.run, rota.limits")
+        return cluster.run(_rows_of_a_look(cluster.store))
 
     few, many = cost(1, 500), cost(501, 10_000)
     assert 0 < many <= 1.3 * few
 
 
-def test_the_rows_of_idle_keys_are_deleted(house):
-    house.run(house.store.limits(SetLimit("queue:mail", running=16)))
+def test_the_rows_of_idle_keys_are_deleted(cluster):
+    cluster.run(cluster.store.limits(SetLimit("queue:mail", running=16)))
     for key, seconds in (("over", 1.0), ("paused", None)):
-        house.run(house.store.limits(PauseLimit("queue:mail", seconds, "me", key=key)))
-    house.bed.pass_time(61)
-    house.run(house.store.limits(PauseLimit("queue:mail", 60.0, "me", key="new")))
-    assert house.sql("select own ->> 'key' from rota.limits where name ^@ 'key:' order by 1") == [("new",), ("paused",)]
+        cluster.run(cluster.store.limits(PauseLimit("queue:mail", seconds, "me", key=key)))
+    cluster.testbed.pass_time(61)
+    cluster.run(cluster.store.limits(PauseLimit("queue:mail", 60.0, "me", key="new")))
+    assert cluster.sql("select own ->> 'key' from rota.limits where name ^@ 'key:' order by 1") == [
+        ("new",),
+        ("paused",),
+    ]
 
 
-def test_a_look_reads_few_groups_while_its_limit_has_room_for_few(house, monkeypatch):
-    house.sql("""insert into rota.limits (name, key, own) values ('queue:mail', 'tenant', '{"running": 1}')""")
-    house.sql(HOLD, '["mail", ["queue:mail", "N"]]', 1, 500)
-    marks, read, held_in = Bookmarks(), [], house.store.held_in
-    monkeypatch.setattr(house.store, "held_in", lambda gates, most: read.append(len(gates)) or held_in(gates, most))
+def test_a_look_reads_few_groups_while_its_limit_has_room_for_few(cluster, monkeypatch):
+    cluster.sql("""insert into rota.limits (name, key, own) values ('queue:mail', 'tenant', '{"running": 1}')""")
+    cluster.sql(HOLD, '["mail", ["queue:mail", "N"]]', 1, 500)
+    marks, read, held_in = Bookmarks(), [], cluster.store.held_in
+    monkeypatch.setattr(cluster.store, "held_in", lambda gates, most: read.append(len(gates)) or held_in(gates, most))
 
-    @transaction(pinned=True)
+    @transaction(use_indexes=True)
     def one_look():
-        return (yield from look(house.store, marks, {"mail"}, (yield from house.store.lock_turns()), 500))
+        return (yield from look(cluster.store, marks, {"mail"}, (yield from cluster.store.lock_turns()), 500))
 
-    assert [sum(house.run(one_look()).take.values()) for _ in range(2)] == [1, 1]
+    assert [sum(cluster.run(one_look()).take.values()) for _ in range(2)] == [1, 1]
     assert read == [100, 12]

@@ -24,7 +24,7 @@ def states(client):
 
 
 def started(place, scheduler, worker):
-    return [run.key.job_id for run in place.house.begin(worker, *place.house.claim(scheduler))]
+    return [run.key.job_id for run in place.cluster.begin(worker, *place.cluster.claim(scheduler))]
 
 
 @on_every_store
@@ -54,7 +54,7 @@ async def test_a_client_does_all_that_the_command_does(place):
 
 @on_every_store
 def test_a_limit_applies_to_the_jobs_of_its_transaction_if_and_only_if_that_commits(place, client):
-    scheduler, worker = place.house.join(), place.house.join("worker")
+    scheduler, worker = place.cluster.join(), place.cluster.join("worker")
     with place.engine.connect() as connection:
         client.set_limit("tenant:acme", rate="1/h", connection=connection)
         client.pause_limit("tenant:acme", connection=connection)
@@ -71,15 +71,15 @@ def test_a_limit_applies_to_the_jobs_of_its_transaction_if_and_only_if_that_comm
 @on_every_store
 @pytest.mark.parametrize("what", ["", "_queue", "_limit"])
 def test_a_pause_and_a_resume_take_effect_with_the_commit(place, client, what):
-    scheduler, worker = place.house.join(), place.house.join("worker")
+    scheduler, worker = place.cluster.join(), place.cluster.join("worker")
     job = client.submit(SEND, tenant="acme")
-    published = place.house.claim(scheduler)
+    published = place.cluster.claim(scheduler)
     target = {"": job, "_queue": "mail", "_limit": "tenant:acme"}[what]
     pause, resume = getattr(client, f"pause{what}"), getattr(client, f"resume{what}")
     with place.engine.connect() as connection:
         pause(target, connection=connection)
         connection.commit()
-        assert place.house.begin(worker, *published) == []
+        assert place.cluster.begin(worker, *published) == []
         resume(target, connection=connection)
         connection.rollback()
         assert started(place, scheduler, worker) == []
@@ -90,7 +90,7 @@ def test_a_pause_and_a_resume_take_effect_with_the_commit(place, client, what):
 
 @on_every_store
 def test_a_pause_reaches_the_members_only_if_its_transaction_commits(place, client):
-    scheduler, worker = place.house.join(), place.house.join("worker")
+    scheduler, worker = place.cluster.join(), place.cluster.join("worker")
     kept, paused = (client.submit(SEND, needs=[SEND]) for _ in range(2))
     with place.engine.connect() as connection:
         client.pause(kept, connection=connection)
@@ -117,15 +117,15 @@ def test_a_change_keeps_what_others_have_changed_since_the_snapshot(place, clien
 @on(MARIADB)
 @pytest.mark.parametrize("what", ["", "_queue", "_limit"])
 def test_a_pause_holds_a_job_that_was_claimed_since_the_snapshot(place, client, what):
-    scheduler, worker = place.house.join(), place.house.join("worker")
+    scheduler, worker = place.cluster.join(), place.cluster.join("worker")
     job = client.submit(SEND, tenant="acme")
     with place.engine.begin() as connection:
         connection.execute(sa.text("select * from charge"))
-        published = place.house.claim(scheduler)
+        published = place.cluster.claim(scheduler)
         getattr(client, f"pause{what}")(
             {"": job, "_queue": "mail", "_limit": "tenant:acme"}[what], connection=connection
         )
-    assert place.house.begin(worker, *published) == []
+    assert place.cluster.begin(worker, *published) == []
 
 
 @on_servers

@@ -16,8 +16,8 @@ WORKING = cron("* * * * *", calendar="works")
 
 @pytest.fixture
 def way(place):
-    with closing(Client(place.house.store, "ann")) as client:
-        yield Way(place.house, client)
+    with closing(Client(place.cluster.store, "ann")) as client:
+        yield Way(place.cluster, client)
 
 
 def close_the_works(client):
@@ -33,10 +33,10 @@ def test_a_run_that_was_published_before_the_closing_waits_for_the_opening(way, 
     way.client.set_calendar("works", weekend=[])
     way.client.set_limit("tenant:acme", open=WORKING, **numbers)
     job, other = way.client.submit(SEND, tenant="acme"), way.client.submit(SEND)
-    published = way.house.claim(way.scheduler)
+    published = way.cluster.claim(way.scheduler)
     assert len(published) == 2
     opening = close_the_works(way.client)
-    assert [run.key.job_id for run in way.house.begin(way.worker, *published)] == [other.id]
+    assert [run.key.job_id for run in way.cluster.begin(way.worker, *published)] == [other.id]
     assert way.begin() == []
     (row,) = way.client.status().limits
     assert (row["closed"], row["closed_until"], row["held"]) == (True, f"{opening}T00:00:00.000000Z", 1)
@@ -53,10 +53,10 @@ def test_new_hours_reach_published_runs_and_retries_and_keep_their_calendar(way)
     way.client.submit(SEND)
     (running,) = way.begin()
     way.client.submit(SEND)
-    published = way.house.claim(way.scheduler)
+    published = way.cluster.claim(way.scheduler)
     way.client.set_limit("queue:mail", open=WORKING)
     way.end(running, "retry")
-    assert way.house.begin(way.worker, *published) == way.begin() == []
+    assert way.cluster.begin(way.worker, *published) == way.begin() == []
     with pytest.raises(Conflict, match="hours of limit queue:mail"):
         way.client.delete_calendar("works")
     with pytest.raises(UsageError, match="would never open"):
@@ -74,12 +74,12 @@ def test_a_pause_of_all_queues_spares_the_named_ones_and_leaves_other_pauses(way
     way.client.submit(Call("send", {}, "own"))
     way.client.pause_queue("own")
     way.client.submit(SEND)
-    published = way.house.claim(way.scheduler)
+    published = way.cluster.claim(way.scheduler)
     way.client.pause_all("2h", except_queues=["alerts"])
-    assert way.house.begin(way.worker, *published) == []
+    assert way.cluster.begin(way.worker, *published) == []
     for queue in ("alerts", "later", "last"):
         way.client.submit(Call("send", {}, queue))
-    way.house.keep_house()
+    way.cluster.run_housekeeping()
     assert queues() == ["alerts"]
     assert way.client.status().standstill == "all queues are paused"
     way.client.pause_all(except_queues=["later"])
@@ -91,9 +91,9 @@ def test_a_pause_of_all_queues_spares_the_named_ones_and_leaves_other_pauses(way
 
 @on_every_store
 def test_a_pause_of_all_queues_that_has_run_out_leaves_no_limit_behind(way):
-    store = way.house.store
-    way.house.run(store.limits(PauseLimit(ALL_QUEUES, 1e-6, "ann")))
+    store = way.cluster.store
+    way.cluster.run(store.limits(PauseLimit(ALL_QUEUES, 1e-6, "ann")))
     way.client.submit(SEND)
     assert (len(way.begin()), way.client.limits()) == (1, [])
-    way.house.keep_house()
-    assert way.house.run(transaction(reads=True)(store.known_limits)()) == {}
+    way.cluster.run_housekeeping()
+    assert way.cluster.run(transaction(reads=True)(store.known_limits)()) == {}

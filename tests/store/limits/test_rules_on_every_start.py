@@ -26,15 +26,15 @@ SEND = Call("send", {}, "mail")
 
 
 class Way:
-    def __init__(self, house, client):
-        self.house, self.client, self.scheduler, self.worker = house, client, house.join(), house.join("worker")
+    def __init__(self, cluster, client):
+        self.cluster, self.client, self.scheduler, self.worker = cluster, client, cluster.join(), cluster.join("worker")
 
     def begin(self):
-        published = [*self.house.claim(self.scheduler), *self.house.claim(self.scheduler)]
-        return self.house.begin(self.worker, *published) if published else []
+        published = [*self.cluster.claim(self.scheduler), *self.cluster.claim(self.scheduler)]
+        return self.cluster.begin(self.worker, *published) if published else []
 
     def end(self, run, kind, **more):
-        assert self.house.run(self.house.store.settle([End(run.key, run.fence, kind, **more)])) == {}
+        assert self.cluster.run(self.cluster.store.settle([End(run.key, run.fence, kind, **more)])) == {}
 
     def die(self, **options):
         job = self.client.submit(SEND, **options)
@@ -44,8 +44,8 @@ class Way:
 
 @pytest.fixture
 def way(place):
-    with closing(Client(place.house.store, "ann")) as client:
-        yield Way(place.house, client)
+    with closing(Client(place.cluster.store, "ann")) as client:
+        yield Way(place.cluster, client)
 
 
 @pytest.mark.tier("core")
@@ -58,9 +58,9 @@ def test_after_a_cancel_no_further_attempt_begins(way, kind):
     (row,) = way.client.get(job).runs
     assert (row["cancel_requested"], row["cancel_reason"]) == (False, "cancelled by ann: over")
     if kind == "lost":
-        way.house.run(way.house.store.leave(way.worker))
-        way.house.sweep()
-        way.worker = way.house.join("worker")
+        way.cluster.run(way.cluster.store.leave(way.worker))
+        way.cluster.sweep()
+        way.worker = way.cluster.join("worker")
     else:
         way.end(run, kind, redispatch=True)
     assert way.begin() == []
@@ -114,9 +114,9 @@ def test_a_dry_run_counts_one_job_of_a_key_in_all_its_batches(way, order):
 def test_the_backfill_of_a_paused_schedule_waits_for_the_resume(way):
     job = way.client.submit(SEND, every("3650d", start="2010-01-01T00:00:00Z", overlap="skip"))
     way.client.pause(job)
-    way.house.bed.pass_time(5)
+    way.cluster.testbed.pass_time(5)
     way.client.backfill(job, "2010-01-01", "2010-01-02", unknown=True)
-    way.house.bed.pass_time(60)
+    way.cluster.testbed.pass_time(60)
     assert way.begin() == []
     way.client.resume(job)
     assert len(way.begin()) == 1
@@ -127,7 +127,7 @@ def test_the_backfill_of_a_paused_schedule_waits_for_the_resume(way):
 def test_the_redriven_runs_of_a_schedule_that_has_ended_still_do_not_overlap(way, other):
     job = way.client.submit(SEND, every("1m", overlap="skip", max_runs=2))
     for last in (False, True):
-        way.house.bed.pass_time(61)
+        way.cluster.testbed.pass_time(61)
         (run,) = way.begin()
         if not last or other == "dead":
             way.end(run, "dead")
@@ -163,47 +163,47 @@ def test_an_update_keeps_the_other_arguments_or_says_which_it_drops(way):
 
 
 def report(gate, member, figures):
-    gate.house.run(gate.house.store.beat(member, figures))
-    gate.house.bed.pass_time(5)
+    gate.cluster.run(gate.cluster.store.beat(member, figures))
+    gate.cluster.testbed.pass_time(5)
 
 
 @pytest.mark.tier("core")
 @on_every_store
 def test_a_queue_without_workers_gives_its_slots_back_until_it_has_one(place, monkeypatch):
     monkeypatch.setattr(shared_queues, "FRESH", timedelta())
-    house = place.house
-    house.queues = ["mail", "other"]
-    gate = _Gate(house, Limit("imports", running=2))
-    house.submit(*(house.job(queue="other") for _ in range(5)))
+    cluster = place.cluster
+    cluster.queues = ["mail", "other"]
+    gate = _Gate(cluster, Limit("imports", running=2))
+    cluster.submit(*(cluster.job(queue="other") for _ in range(5)))
     stale = gate.claim()
     assert len(stale) == 2
     report(gate, gate.scheduler, {"queues": {"mail": {"consumers": 1}, "other": {"consumers": 0}}})
     for _ in range(3):
-        house.submit(job := house.job())
+        cluster.submit(job := cluster.job())
         (run,) = gate.begin()
         assert run.key.job_id == job.id
         gate.end(run)
         assert gate.claim() == []
-    assert house.begins(gate.worker, *stale).begun == []
+    assert cluster.begins(gate.worker, *stale).begun == []
     report(gate, gate.scheduler, {"queues": {"other": {"consumers": 1}}})
     assert len(gate.begin()) == 2
 
 
 @on_every_store
 def test_the_status_reports_a_queue_without_workers_whose_runs_are_all_held(place):
-    house = place.house
-    gate = _Gate(house, Limit("imports", running=1))
+    cluster = place.cluster
+    gate = _Gate(cluster, Limit("imports", running=1))
     gate.change(PauseLimit("imports", None, "me"))
-    house.submit(job := house.job())
+    cluster.submit(job := cluster.job())
     assert gate.claim() == []
     report(gate, gate.worker, {"serves": ["other"]})
 
     def degraded(consumers):
         report(gate, gate.scheduler, {"queues": {"mail": {"ready": 0, "consumers": consumers, "capped": False}}})
-        return house.run(house.store.status()).degraded
+        return cluster.run(cluster.store.status()).degraded
 
     assert (degraded(1), degraded(0)) == ([], ["no_consumers"])
-    with closing(Client(house.store, "ann")) as client:
+    with closing(Client(cluster.store, "ann")) as client:
         client.pause(job.id)
     assert degraded(0) == []
 
@@ -211,28 +211,28 @@ def test_the_status_reports_a_queue_without_workers_whose_runs_are_all_held(plac
 @on_every_store
 def test_a_queue_without_workers_gives_a_tenants_slot_to_a_run_that_is_not_first_in_its_line(place, monkeypatch):
     monkeypatch.setattr(shared_queues, "FRESH", timedelta())
-    house = place.house
-    house.queues = ["mail", "other"]
-    gate = _Gate(house)
+    cluster = place.cluster
+    cluster.queues = ["mail", "other"]
+    gate = _Gate(cluster)
     for change in (*(SetLimit(f"tenant:{name}", running=1) for name in "ab"), PauseLimit("tenant:a", None, "me")):
         gate.change(change)
-    house.submit(house.job(queue="other", tenant="b"))
+    cluster.submit(cluster.job(queue="other", tenant="b"))
     assert len(gate.claim()) == 1
     report(gate, gate.scheduler, {"queues": {"mail": {"consumers": 1}, "other": {"consumers": 0}}})
-    house.submit(house.job(tenant="a"), job := house.job(tenant="b"))
+    cluster.submit(cluster.job(tenant="a"), job := cluster.job(tenant="b"))
     assert [each.job_id for each in gate.claim()] == [job.id]
 
 
 @pytest.mark.tier("core")
 @on_every_store
 def test_under_a_shared_limit_queues_get_their_turns_by_weight(place):
-    house = place.house
-    house.queues = ["mail", "other"]
-    gate = _Gate(house, Limit("imports", running=5))
+    cluster = place.cluster
+    cluster.queues = ["mail", "other"]
+    gate = _Gate(cluster, Limit("imports", running=5))
     report(gate, gate.worker, {"weights": {"other": 10**12}})
     gate.change(PauseLimit("imports", None, "me"))
-    for queue in house.queues:
-        house.submit(*(house.job(queue=queue) for _ in range(5)))
+    for queue in cluster.queues:
+        cluster.submit(*(cluster.job(queue=queue) for _ in range(5)))
         assert gate.claim() == []
     gate.change(PauseLimit("imports", 0, "me"))
     assert [each.queue for each in gate.claim()] == ["other"] * 5
@@ -241,48 +241,48 @@ def test_under_a_shared_limit_queues_get_their_turns_by_weight(place):
 @pytest.mark.tier("core")
 @on_every_store
 def test_a_rate_counts_from_the_start_of_a_run_that_has_waited_for_its_worker(place):
-    house = place.house
-    gate = _Gate(house, Limit("imports", rate="1/h"))
-    house.submit(house.job(), house.job())
+    cluster = place.cluster
+    gate = _Gate(cluster, Limit("imports", rate="1/h"))
+    cluster.submit(cluster.job(), cluster.job())
     (first,) = gate.claim()
-    house.bed.pass_time(3500)
+    cluster.testbed.pass_time(3500)
     assert gate.claim() == []
-    gate.end(*house.begin(gate.worker, first))
-    house.bed.pass_time(3000)
+    gate.end(*cluster.begin(gate.worker, first))
+    cluster.testbed.pass_time(3000)
     assert gate.claim() == []
-    house.bed.pass_time(700)
+    cluster.testbed.pass_time(700)
     assert len(gate.claim()) == 1
 
 
 @on_every_store
 def test_a_run_that_was_not_held_yet_waits_for_the_real_start_before_it(place):
-    house = place.house
-    gate = _Gate(house, Limit("imports", rate="1/h"))
-    house.submit(house.job())
+    cluster = place.cluster
+    gate = _Gate(cluster, Limit("imports", rate="1/h"))
+    cluster.submit(cluster.job())
     (first,) = gate.claim()
-    house.bed.pass_time(3500)
-    (run,) = house.begin(gate.worker, first)
+    cluster.testbed.pass_time(3500)
+    (run,) = cluster.begin(gate.worker, first)
     assert run.paced
     gate.end(run)
-    house.bed.pass_time(200)
-    house.submit(house.job())
+    cluster.testbed.pass_time(200)
+    cluster.submit(cluster.job())
     assert gate.claim() == []
-    (held,) = house.run(house.store.described(house.find("run")))
+    (held,) = cluster.run(cluster.store.described(cluster.find("run")))
     assert held["waits"]["why"] == "its rate is 1/h"
-    house.bed.pass_time(3401)
+    cluster.testbed.pass_time(3401)
     assert len(gate.begin()) == 1
 
 
 @on_every_store
 def test_a_queue_without_workers_does_not_use_up_the_rate_of_another(place):
-    house = place.house
-    house.queues = ["mail", "other"]
-    gate = _Gate(house, Limit("imports", rate="1/h"))
-    house.submit(house.job(queue="other"), house.job(queue="other"))
+    cluster = place.cluster
+    cluster.queues = ["mail", "other"]
+    gate = _Gate(cluster, Limit("imports", rate="1/h"))
+    cluster.submit(cluster.job(queue="other"), cluster.job(queue="other"))
     assert len(gate.claim()) == 1
-    house.bed.pass_time(3700)
+    cluster.testbed.pass_time(3700)
     assert gate.claim() == []
-    house.submit(house.job())
+    cluster.submit(cluster.job())
     assert len(gate.begin()) == 1
 
 
@@ -290,56 +290,56 @@ def test_a_queue_without_workers_does_not_use_up_the_rate_of_another(place):
 def test_a_run_that_is_a_moment_too_early_keeps_its_message(place, monkeypatch):
     for store in ("postgres.jobs", "sql"):
         monkeypatch.setattr(f"rota.sched.store.{store}.begin_and_end.MOMENT", 3600)
-    gate, published = two_that_have_waited(place.house)
-    (standing,) = place.house.begins(gate.worker, *published).refused.values()
+    gate, published = two_that_have_waited(place.cluster)
+    (standing,) = place.cluster.begins(gate.worker, *published).refused.values()
     assert (*standing[:3], standing.early) == ("waiting", published[1].dispatch, "send", True)
-    place.house.bed.pass_time(standing.seconds)
-    assert len(place.house.begin(gate.worker, published[1])) == 1
+    place.cluster.testbed.pass_time(standing.seconds)
+    assert len(place.cluster.begin(gate.worker, published[1])) == 1
 
 
-def two_that_have_waited(house):
-    house.queues = ["mail", "other"]
-    gate, published = _Gate(house, Limit("imports", rate="1/h")), []
-    for queue in house.queues:
-        house.submit(house.job(queue=queue))
+def two_that_have_waited(cluster):
+    cluster.queues = ["mail", "other"]
+    gate, published = _Gate(cluster, Limit("imports", rate="1/h")), []
+    for queue in cluster.queues:
+        cluster.submit(cluster.job(queue=queue))
         published += gate.claim()
-        house.bed.pass_time(3700)
+        cluster.testbed.pass_time(3700)
     return gate, published
 
 
 @on_every_store
 def test_the_runs_of_two_queues_that_have_waited_do_not_start_together(place):
-    house = place.house
-    gate, published = two_that_have_waited(house)
-    begins = house.begins(gate.worker, *published)
+    cluster = place.cluster
+    gate, published = two_that_have_waited(cluster)
+    begins = cluster.begins(gate.worker, *published)
     assert [run.key.job_id for run in begins.begun] == [published[0].job_id]
     assert [(each.dispatch, each.early) for each in begins.refused.values()] == [(None, False)]
     assert (gate.claim(), gate.states()) == ([], {"running": 1, "held": 1})
-    house.bed.pass_time(3601)
+    cluster.testbed.pass_time(3601)
     assert len(gate.begin()) == 1
 
 
 @on_every_store
 def test_the_retry_of_a_run_in_a_paused_queue_waits_for_the_resume(way):
     way.client.submit(SEND)
-    (message,) = way.house.claim(way.scheduler)
-    (run,) = way.house.begin(way.worker, message)
+    (message,) = way.cluster.claim(way.scheduler)
+    (run,) = way.cluster.begin(way.worker, message)
     way.client.pause_queue("mail")
     way.end(run, "retry")
-    assert (way.house.begin(way.worker, message), way.begin()) == ([], [])
+    assert (way.cluster.begin(way.worker, message), way.begin()) == ([], [])
     way.client.resume_queue("mail")
     assert [each.attempt for each in way.begin()] == [2]
 
 
 @on_every_store
 def test_only_a_run_that_needs_a_slot_keeps_others_out(place):
-    house = place.house
-    gate = _Gate(house, Limit("imports", rate="100/s"))
-    house.submit(house.job())
+    cluster = place.cluster
+    gate = _Gate(cluster, Limit("imports", rate="100/s"))
+    cluster.submit(cluster.job())
     (run,) = gate.begin()
-    assert not house.run(keeps_others_out(house.store, run.key))
+    assert not cluster.run(keeps_others_out(cluster.store, run.key))
     gate.change(SetLimit("imports", running=1))
-    assert house.run(keeps_others_out(house.store, run.key))
+    assert cluster.run(keeps_others_out(cluster.store, run.key))
 
 
 def test_two_batches_cannot_add_each_other_under_repeatable_read(store_url):
@@ -351,7 +351,7 @@ def test_two_batches_cannot_add_each_other_under_repeatable_read(store_url):
 
         def add(connection, adder, other):
             (job,) = new_jobs([Submission(SEND, needs=[other])])
-            drive(connection, submit_jobs(client.store, [job._replace(joins=adder)], own_transaction=False).steps())
+            drive(connection, submit_jobs(client.store, [job._replace(joins=adder)], own_transaction=False).queries())
             connection.commit()
 
         add(one, adders[0], batches[1])
@@ -368,4 +368,4 @@ def test_an_old_snapshot_adds_no_member_to_a_batch_that_was_stopped_since(store_
         getattr(client, change)(batch, members=True)
         (job,) = new_jobs([SEND])
         with pytest.raises(psycopg.errors.SerializationFailure):
-            drive(connection, submit_jobs(client.store, [job._replace(joins=adder)], own_transaction=False).steps())
+            drive(connection, submit_jobs(client.store, [job._replace(joins=adder)], own_transaction=False).queries())

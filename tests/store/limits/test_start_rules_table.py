@@ -26,10 +26,10 @@ ENDS = {"retry": "retry", "snooze": "snooze", "retry now": "retry", "hand-back":
 class Cell:
     """A daily schedule with one dead run, the *rival*, and a run that is about to come to its start by one way."""
 
-    def __init__(self, house, client, way, rule, *, once=False):
-        self.house, self.client, self.way, self.rule = house, client, way, rule
+    def __init__(self, cluster, client, way, rule, *, once=False):
+        self.cluster, self.client, self.way, self.rule = cluster, client, way, rule
         self.once = once
-        self.scheduler, self.worker, self.messages = house.join(), house.join("worker"), []
+        self.scheduler, self.worker, self.messages = cluster.join(), cluster.join("worker"), []
         self.start = datetime.fromisoformat(client.status().now) - timedelta(hours=23)
         when = every("1d", start=self.start, overlap="skip" if rule == "overlap" else "allow")
         has_run = way not in {"claim", "trigger", "backfill"}
@@ -47,7 +47,7 @@ class Cell:
             self.end(self.run, "dead")
 
     def triggered(self):
-        self.house.bed.pass_time(1)
+        self.cluster.testbed.pass_time(1)
         self.client.trigger(self.job)
         (run,) = self.begin()
         return run
@@ -55,11 +55,11 @@ class Cell:
     def begin(self):
         """Delivers all messages so far, because the broker may still have them."""
         for _ in range(3):
-            self.messages += [each for each in self.house.claim(self.scheduler) if each.job_id == self.job.id]
-        return [run for each in self.messages for run in self.house.begins(self.worker, each).begun]
+            self.messages += [each for each in self.cluster.claim(self.scheduler) if each.job_id == self.job.id]
+        return [run for each in self.messages for run in self.cluster.begins(self.worker, each).begun]
 
     def end(self, run, kind, **more):
-        self.house.run(self.house.store.settle([End(run.key, run.fence, kind, **more)]))
+        self.cluster.run(self.cluster.store.settle([End(run.key, run.fence, kind, **more)]))
 
     def lay_down_the_rule(self):
         match self.rule:
@@ -72,16 +72,16 @@ class Cell:
             case "key":
                 self.client.submit(SEND, after("1000d"), key="key", on_conflict="replace")
             case "limits":
-                self.house.run(self.house.store.limits(SetLimit("queue:mail", running=100)))
-                self.house.run(self.house.store.limits(PauseLimit("queue:mail", None, "me")))
-        self.house.bed.pass_time(1)
+                self.cluster.run(self.cluster.store.limits(SetLimit("queue:mail", running=100)))
+                self.cluster.run(self.cluster.store.limits(PauseLimit("queue:mail", None, "me")))
+        self.cluster.testbed.pass_time(1)
 
     def take_the_way(self):
         if self.way in ENDS:
             self.end(self.run, ENDS[self.way], seconds=3600.0 * (self.way == "retry now"))
         match self.way:
             case "claim":
-                self.house.bed.pass_time(3600)
+                self.cluster.testbed.pass_time(3600)
             case "trigger":
                 self.client.trigger(self.job)
             case "backfill":
@@ -91,9 +91,9 @@ class Cell:
             case "retry now":
                 self.client.retry(self.job)
             case "lost worker":
-                self.house.run(self.house.store.leave(self.worker))
-                self.house.sweep()
-                self.worker = self.house.join("worker")
+                self.cluster.run(self.cluster.store.leave(self.worker))
+                self.cluster.sweep()
+                self.worker = self.cluster.join("worker")
 
     def starts(self):
         """Whether the run starts. Under `overlap`, whether it and its rival run side by side."""
@@ -105,8 +105,8 @@ class Cell:
         with suppress(NotFound, Refused):
             self.take_the_way()
         if self.rule == "expiry":
-            self.messages += self.house.claim(self.scheduler)
-            self.house.bed.pass_time(3 * 3600)
+            self.messages += self.cluster.claim(self.scheduler)
+            self.cluster.testbed.pass_time(3 * 3600)
         return len([*begun, *self.begin()]) > rivals
 
     def starts_after_the_pause(self):
@@ -122,9 +122,9 @@ class Cell:
 )
 def test_a_run_starts_against_a_rule_only_if_its_way_skips_it(place, way, once):
     started, rules = set(), [rule for rule in get_args(Rule) if not (once and rule == "overlap")]
-    with closing(Client(place.house.store, "ann")) as client:
+    with closing(Client(place.cluster.store, "ann")) as client:
         for rule in (None, *sorted(rules, key="limits".__eq__)):  # the paused limit stays
-            cell = Cell(place.house, client, way, rule, once=once)
+            cell = Cell(place.cluster, client, way, rule, once=once)
             if cell.starts():
                 started.add(rule)
             elif rule == "pause":
@@ -145,8 +145,8 @@ def test_the_documentation_shows_the_table():
 
 @on_every_store
 def test_a_retry_keeps_its_time_through_a_pause_that_ends_before_it(place):
-    with closing(Client(place.house.store, "ann")) as client:
-        cell = Cell(place.house, client, "retry", None, once=True)
+    with closing(Client(place.cluster.store, "ann")) as client:
+        cell = Cell(place.cluster, client, "retry", None, once=True)
         assert (client.pause(cell.job).continues, client.resume(cell.job).changed) == (True, True)
         cell.end(cell.run, "retry", seconds=600.0)
         assert [client.pause(cell.job, reason=why).changed for why in ("wait", "again")] == [True, False]
@@ -154,15 +154,15 @@ def test_a_retry_keeps_its_time_through_a_pause_that_ends_before_it(place):
         assert (reason.code, reason.text.endswith(": wait."), client.get(cell.job).state) == ("paused", True, "paused")
         assert client.resume(cell.job).changed
         assert (cell.begin(), client.get(cell.job).state) == ([], "retrying")
-        place.house.bed.pass_time(601)
+        place.cluster.testbed.pass_time(601)
         assert cell.begin()
 
 
 @on_every_store
 @pytest.mark.parametrize("way", ["retry", "redrive"])
 def test_the_pause_of_a_batch_reaches_a_member_that_has_begun(place, way):
-    with closing(Client(place.house.store, "ann")) as client:
-        cell = Cell(place.house, client, way, None, once=True)
+    with closing(Client(place.cluster.store, "ann")) as client:
+        cell = Cell(place.cluster, client, way, None, once=True)
         batch = client.submit(SEND, needs=[cell.job])
         if way == "redrive":
             assert client.redrive(members_of=batch).runs == [cell.run.key]
@@ -177,8 +177,8 @@ def test_the_pause_of_a_batch_reaches_a_member_that_has_begun(place, way):
 
 @on_every_store
 def test_a_replaced_job_stays_dead_and_its_explanation_says_so(place):
-    with closing(Client(place.house.store, "ann")) as client:
-        cell = Cell(place.house, client, "redrive", "key")
+    with closing(Client(place.cluster.store, "ann")) as client:
+        cell = Cell(place.cluster, client, "redrive", "key")
         cell.lay_down_the_rule()
         done = client.redrive(cell.job)
         assert (done.runs, "has replaced it" in done.left[cell.run.key]) == ([], True)
@@ -189,20 +189,20 @@ def test_a_replaced_job_stays_dead_and_its_explanation_says_so(place):
 @on_every_store
 @pytest.mark.parametrize("rule", ["cancel", "key"])
 def test_an_explanation_promises_no_attempt_to_a_run_that_gets_none(place, rule):
-    with closing(Client(place.house.store, "ann")) as client:
-        cell = Cell(place.house, client, "lost worker", rule, once=True)
+    with closing(Client(place.cluster.store, "ann")) as client:
+        cell = Cell(place.cluster, client, "lost worker", rule, once=True)
         cell.lay_down_the_rule()
         assert "so it gets no further attempt" in client.explain(cell.job)[0].text
-        place.house.bed.pass_time(3600)
+        place.cluster.testbed.pass_time(3600)
         texts = " ".join(reason.text for reason in client.explain(cell.job))
         assert ("no further attempt" in texts, "run it again" in texts) == (True, False)
 
 
 @on_every_store
 def test_an_explanation_names_the_failed_run_that_keeps_a_slot(place):
-    with closing(Client(place.house.store, "ann")) as client:
-        place.house.run(place.house.store.limits(SetLimit("queue:mail", running=1)))
-        cell = Cell(place.house, client, "retry", None, once=True)
+    with closing(Client(place.cluster.store, "ann")) as client:
+        place.cluster.run(place.cluster.store.limits(SetLimit("queue:mail", running=1)))
+        cell = Cell(place.cluster, client, "retry", None, once=True)
         held = client.submit(SEND)
         cell.begin()
         assert [reason.code for reason in client.explain(held)].count("works_on") == 0
@@ -216,28 +216,28 @@ def test_an_explanation_names_the_failed_run_that_keeps_a_slot(place):
 @pytest.mark.tier("core")
 @on_every_store
 def test_a_replacement_that_commits_after_a_hand_back_stops_the_run(place):
-    with closing(Client(place.house.store, "ann")) as client:
-        cell = Cell(place.house, client, "hand-back", "key")
+    with closing(Client(place.cluster.store, "ann")) as client:
+        cell = Cell(place.cluster, client, "hand-back", "key")
         cell.take_the_way()
-        place.house.run(transaction()(place.house.store.note_replaced)(cell.job.id, cell.job.id))
+        place.cluster.run(transaction()(place.cluster.store.note_replaced)(cell.job.id, cell.job.id))
         assert (cell.begin(), client.get(cell.job).state) == ([], "cancelled")
 
 
 @on_every_store
 def test_the_paused_retry_of_a_job_with_a_limit_takes_no_slot(place):
-    with closing(Client(place.house.store, "ann")) as client:
-        place.house.run(place.house.store.limits(SetLimit("queue:mail", running=1)))
-        cell = Cell(place.house, client, "retry", None, once=True)
+    with closing(Client(place.cluster.store, "ann")) as client:
+        place.cluster.run(place.cluster.store.limits(SetLimit("queue:mail", running=1)))
+        cell = Cell(place.cluster, client, "retry", None, once=True)
         cell.take_the_way()
         client.pause(cell.job)
-        assert place.house.claim(cell.scheduler) == []
+        assert place.cluster.claim(cell.scheduler) == []
 
 
 @on_every_store
 def test_an_explanation_says_first_that_a_run_is_too_late(place):
-    with closing(Client(place.house.store, "ann")) as client:
+    with closing(Client(place.cluster.store, "ann")) as client:
         job = client.submit(SEND, expires="1m")
-        place.house.claim(place.house.join())
+        place.cluster.claim(place.cluster.join())
         assert client.explain(job)[0].code != "too_late"
-        place.house.bed.pass_time(61)
+        place.cluster.testbed.pass_time(61)
         assert client.explain(job)[0].code == "too_late"

@@ -8,7 +8,7 @@ from rota import Context, after
 from rota.cli.web import server
 from rota.cli.web.access import Access
 from rota.cli.web.selections import Selection
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 from starlette.testclient import TestClient
 
 from tests.store.monitoring import test_confirmations

@@ -92,7 +92,7 @@ def test_a_mistake_returns_its_form(shop, shown):
 def test_a_paused_schedule_says_when_it_would_run_next(shop, shown, said, misfire, at_once):
     shop.client.submit(send(), every("1h", misfire=misfire), name="hourly")
     shop.client.pause("hourly")
-    shop.house.bed.pass_time(2.5 * 3600)
+    shop.cluster.testbed.pass_time(2.5 * 3600)
     missed = shop.client.get("hourly").job["next_run_at"]
     following = shifted(missed, 2 * 3600)
     pages = [
@@ -116,8 +116,8 @@ def test_a_parent_lists_its_children_and_counts_those_that_a_redrive_repeats(sho
         assert re.search(rf'part {short(each)} \{{"n": {n}, .*?\}} {"succeeded" if n else "dead"}', text(source))
     assert "`" not in re.sub("(?s)<pre>.*?</pre>", "", source)  # a traceback stays as it is
     questions = [
-        page(shop.place.url, "/do", html.unescape(link))
-        for link in re.findall(r'href="/do\?(do=redrive-from[^"]*)"', source)
+        page(shop.place.url, "/do", html.unescape(connection))
+        for connection in re.findall(r'href="/do\?(do=redrive-from[^"]*)"', source)
     ]
     for question, steps in zip(
         questions, ("2 steps run again: 'before', 'parts'", "1 step runs again: 'parts'"), strict=True
@@ -126,8 +126,8 @@ def test_a_parent_lists_its_children_and_counts_those_that_a_redrive_repeats(sho
     assert "1 dead, 7 succeeded. Those that have succeeded do not" in text(shown("/do", do="redrive", id=job.id))
     monkeypatch.setattr("rota.cli.web.batches.SHOWN", 3)
     source, listed = shown("/job", id=job.id), []
-    while link := re.search(r'href="/members\?([^"]*)">(Show all|Next members)', source):
-        source = page(shop.place.url, "/members", html.unescape(link[1]))
+    while connection := re.search(r'href="/members\?([^"]*)">(Show all|Next members)', source):
+        source = page(shop.place.url, "/members", html.unescape(connection[1]))
         listed += re.findall(r'<tr><td><a href="/job\?id=([^"]*)"', source)
     assert listed == ids
 

@@ -8,8 +8,8 @@ from tests.store.stores import MARIADB, on
 
 @on(MARIADB)
 def test_a_claim_during_the_check_does_not_look_like_a_restored_backup(place):
-    house, check, rows = place.house, _check_numbers(0, renumber=False), None
-    scheduler = house.join()
+    cluster, check, rows = place.cluster, _check_numbers(0, renumber=False), None
+    scheduler = cluster.join()
 
     @transaction(reads=True)
     def read(query):
@@ -17,9 +17,9 @@ def test_a_claim_during_the_check_does_not_look_like_a_restored_backup(place):
 
     try:
         while True:
-            rows = house.run(read(check.send(rows)))
-            house.submit(house.job())
-            assert house.claim(scheduler)
+            rows = cluster.run(read(check.send(rows)))
+            cluster.submit(cluster.job())
+            assert cluster.claim(scheduler)
     except StopIteration as done:
         state = done.value.state
     assert state == "ok"

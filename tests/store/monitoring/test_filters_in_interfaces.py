@@ -26,13 +26,13 @@ from rota.cli.web.server import console
 from rota.sched.base.durations import rfc3339
 from rota.sched.client import lists
 from rota.sched.gateway import commands as amqp
-from rota.sched.member.settings import Settings
 from rota.sched.model.access import Right
 from rota.sched.model.attempts import End
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.order import Place
+from rota.sched.model.order import LineEntry
 from rota.sched.model.steps import Wait
+from rota.sched.node.settings import Settings
 from rota.sched.store.common.steps import decide
 from rota.sched.store.sql import tables
 from rota.sched.store.transaction import Query, transaction
@@ -79,46 +79,48 @@ def with_order_key(store, queue, key, job):
         yield Query(f"update rota.{table} set order_key = %s where queue = %s", [key, queue])
     for table in () if store.dialect == "postgresql" else (tables.job, tables.run):
         yield Query(table.update().where(table.c.queue == queue).values(order_key=key))
-    yield from store.add_places([Place(job, key, 1)])
+    yield from store.add_places([LineEntry(job, key, 1)])
 
 
-def end(house, kind, text, reason=None, backfill=None, awaits=None, **fields):
+def end(cluster, kind, text, reason=None, backfill=None, awaits=None, **fields):
     """Submits a job, and ends its first attempt with an error. Returns its id."""
-    job = house.job(**fields)
-    house.submit(job)
-    (run,) = house.begin(house.join("worker"), *house.claim(house.join()))
+    job = cluster.job(**fields)
+    cluster.submit(job)
+    (run,) = cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join()))
     if backfill:
-        house.run(as_backfilled(house.store, job.id, backfill))
+        cluster.run(as_backfilled(cluster.store, job.id, backfill))
     if awaits:
-        house.run(decide(house.store, run.key, run.fence, Wait("wait", 0, [awaits], None)))
+        cluster.run(decide(cluster.store, run.key, run.fence, Wait("wait", 0, [awaits], None)))
     error = json.dumps({"attempt": 1, "type": "OSError", "message": text}, ensure_ascii=False)
-    house.run(house.store.settle([End(run.key, run.fence, kind, reason or text, error=error, seconds=3600)]))
+    cluster.run(cluster.store.settle([End(run.key, run.fence, kind, reason or text, error=error, seconds=3600)]))
     return job.id
 
 
 class Sides:
     """Fills the store, and knows which side a filter selects."""
 
-    def __init__(self, house):
-        self.ids = {"left": self._fill(house, "left")}
-        self.between = house.now()
-        self.ids["right"] = self._fill(house, "right")
+    def __init__(self, cluster):
+        self.ids = {"left": self._fill(cluster, "left")}
+        self.between = cluster.now()
+        self.ids["right"] = self._fill(cluster, "right")
 
     @staticmethod
     def _fields(side):
         return {name: f"{side}_{name}" for name in ("queue", "handler", "tenant", "submitter")}
 
-    def _fill(self, house, side):
+    def _fill(self, cluster, side):
         fields = self._fields(side) | {"args": json.dumps({"side": side})}
-        house.run(house.store.announce([HandlerRow(fields["handler"], "shop", fields["queue"], {})], [fields["queue"]]))
-        house.run(house.store.access(allow=[Right(fields["submitter"], "submit")]))
-        schedule = house.job(when=every("1d", start="2099-01-01T00:00:00Z"), name=f"{side}_name", **fields)
-        house.submit(schedule)
+        cluster.run(
+            cluster.store.announce([HandlerRow(fields["handler"], "shop", fields["queue"], {})], [fields["queue"]])
+        )
+        cluster.run(cluster.store.access(allow=[Right(fields["submitter"], "submit")]))
+        schedule = cluster.job(when=every("1d", start="2099-01-01T00:00:00Z"), name=f"{side}_name", **fields)
+        cluster.submit(schedule)
         fields["backfill"] = "backfilled by ann" if side == "left" else None
         fields["awaits"] = f"{side} signal"
         ends = {"live": "retry", "ended": "cancelled", "dead": "dead"}
-        ids = {"job": schedule.id} | {kind: end(house, how, f"{side} 7", **fields) for kind, how in ends.items()}
-        house.run(with_order_key(house.store, fields["queue"], f"{side} key", schedule.id))
+        ids = {"job": schedule.id} | {kind: end(cluster, how, f"{side} 7", **fields) for kind, how in ends.items()}
+        cluster.run(with_order_key(cluster.store, fields["queue"], f"{side} key", schedule.id))
         return ids
 
     def example(self, name, kind):
@@ -202,7 +204,7 @@ def top(client, which, *keys):
 @on(POSTGRES, repeat("mariadb"), "sqlite")  # test_filters_in_stores.py has each filter on each store
 @pytest.mark.parametrize("name", RUN_FILTERS)
 def test_a_filter_selects_the_same_everywhere(place, client, name, tmp_path):
-    sides = Sides(place.house)
+    sides = Sides(place.cluster)
     for kind in (kind for kind, names in FILTERS.items() if name in names):
         which, side = sides.example(name, kind)
         options, query = options_for(which), fields_for(which)
@@ -246,7 +248,7 @@ def redrive_over_amqp(client, which):
 @pytest.mark.parametrize("which", [{"tenant": "acme"}, {"arg": {"n": "1"}}, {"error": "user 1"}], ids=min)
 def test_a_button_takes_only_the_runs_that_its_row_counts(place, client, which):
     def kill(n):
-        return end(place.house, "dead", f"no user {n}", tenant=["other", "acme"][n], args=json.dumps({"n": n}))
+        return end(place.cluster, "dead", f"no user {n}", tenant=["other", "acme"][n], args=json.dumps({"n": n}))
 
     ids = [kill(n) for n in (0, 1, 0, 1, 0)]
     (page,) = pages(place.url, f"/dead?{fields_for(which)}")
@@ -269,23 +271,23 @@ def test_a_screen_names_the_filters_that_it_ignores(place):
 @on_every_store
 def test_rows_that_change_between_two_pages_come_at_most_once(place, client, monkeypatch):
     monkeypatch.setattr(lists, "PAGE", 2)
-    house = place.house
-    jobs = [house.job(when=Once(after=3600 + n)) for n in range(7)]
-    house.submit(*jobs)
+    cluster = place.cluster
+    jobs = [cluster.job(when=Once(after=3600 + n)) for n in range(7)]
+    cluster.submit(*jobs)
     seen = []
     for row in client.jobs():
         seen.append(row["id"])
         client.update(row["id"], Once(after=86_400))
-        house.submit(house.job(when=Once(after=60)))
+        cluster.submit(cluster.job(when=Once(after=60)))
     assert sorted(seen) == sorted(job.id for job in jobs)
-    dead = [end(house, "dead", "why") for _ in range(5)]
+    dead = [end(cluster, "dead", "why") for _ in range(5)]
     assert sorted(client.discard(row["job_id"]).runs[0].job_id for row in client.dead()) == sorted(dead)
 
 
 @on_every_store
 async def test_a_loop_can_leave_a_list_early(place, monkeypatch):
     monkeypatch.setattr(lists, "PAGE", 2)
-    place.house.submit(*(place.house.job() for _ in range(5)))
+    place.cluster.submit(*(place.cluster.job() for _ in range(5)))
     async with AsyncClient.open(place.url) as client:
         rows = client.jobs()
         first = await anext(rows)
@@ -297,7 +299,7 @@ async def test_a_loop_can_leave_a_list_early(place, monkeypatch):
 
 @on_every_store
 def test_the_last_runs_of_each_job_include_dead_ones(place, client):
-    sides = Sides(place.house).ids["left"]
+    sides = Sides(place.cluster).ids["left"]
     past = client.last_runs(sides.values())
     states = {kind: [run["state"] for run in past[job]] for kind, job in sides.items()}
     assert states == {"job": [], "live": [], "ended": ["cancelled"], "dead": ["dead"]}
@@ -326,7 +328,7 @@ def test_an_error_is_found_by_text_that_json_escapes(place, client):
     texts = ['no table "user"', "c:\\temp", "first\nsecond", '\u0141\xf3d\u017a "x"']
     for kind in ("retry", "cancelled", "dead"):
         for text in texts:
-            end(place.house, kind, text, reason="see its errors")
+            end(place.cluster, kind, text, reason="see its errors")
     for text in texts:
         found = (client.runs(error=text), client.runs(history=True, error=text), client.dead(error=text))
         assert [[run["errors"][0]["message"] for run in each] for each in found] == [[text]] * 3
@@ -345,7 +347,7 @@ def test_an_argument_is_found_by_its_value_or_its_json(place, client):
 @on_every_store
 @pytest.mark.parametrize("which", [{"queue": "mail "}, {"handler": "send "}, {"tenant": "acme "}], ids=min)
 def test_a_name_with_a_space_at_its_end_is_another_name(place, client, which):
-    end(place.house, "dead", "why", tenant="acme")
+    end(place.cluster, "dead", "why", tenant="acme")
     assert list(client.dead(**which)) == []
     with suppress(NotFound):
         client.discard(**which)
@@ -354,9 +356,9 @@ def test_a_name_with_a_space_at_its_end_is_another_name(place, client, which):
 
 @on("sqlite")
 def test_the_page_of_a_job_offers_no_redrive_of_a_run_that_has_taken_effect(place):
-    house = place.house
-    plain, (*_, run) = end(house, "dead", "no"), house.started()
+    cluster = place.cluster
+    plain, (*_, run) = end(cluster, "dead", "no"), cluster.started()
     error = '{"type": "OSError", "after_commit": true}'  # as a worker of 0.6 stores it
-    house.run(house.store.settle([End(run.key, run.fence, "dead", "later", error=error)]))
+    cluster.run(cluster.store.settle([End(run.key, run.fence, "dead", "later", error=error)]))
     found = pages(place.url, f"/job?id={plain}", f"/job?id={run.key.job_id}")
     assert [(len(buttons(page, "redrive")), len(buttons(page, "discard"))) for page in found] == [(1, 1), (0, 1)]

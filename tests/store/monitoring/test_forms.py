@@ -17,8 +17,8 @@ from rota.cli.web.access import Access
 from rota.cli.web.refusals import in_form_words
 from rota.cli.web.server import console
 from rota.sched.base import sealing
-from rota.sched.member.settings import Settings
 from rota.sched.model.names import HandlerRow
+from rota.sched.node.settings import Settings
 from rota.sched.store.common.limits import pause_changes
 from starlette.testclient import TestClient
 
@@ -81,7 +81,7 @@ def client(place, monkeypatch):
     monkeypatch.setenv("ROTA_SECRET_KEYS", "k" * 32)
     schema = App("shop").handler(charge).schema
     rows = [HandlerRow("charge", "shop", "mail", schema, {}), HandlerRow("send", "shop", "mail", {}, {})]
-    place.house.run(place.store.announce(rows, ["mail"]))
+    place.cluster.run(place.store.announce(rows, ["mail"]))
     with Client.open(place.url, "bob") as client:
         yield client
 
@@ -91,7 +91,7 @@ def get(place, client, monkeypatch):
     def forked(words, *more, **variables):
         return [forks.program("rota"), *words], invocation(words, *more, **variables)[1]
 
-    monkeypatch.setattr("rota.cli.web.works.invocation", forked)
+    monkeypatch.setattr("rota.cli.web.started_commands.invocation", forked)
     with TestClient(console(Settings(store=place.url), Access("127.0.0.1")), "http://localhost") as web:
         yield lambda path="/do", **query: Page(web, web.get(path, params=query))
 
@@ -277,9 +277,9 @@ def test_queues_have_one_resume_each_and_keep_the_reasons(place, client, get, mo
 def test_the_links_of_a_limit_lead_to_the_runs_that_they_count(place, client, get):
     client.set_limit("queue:mail", running=2)
     client.submit_many([send()] * 5)
-    scheduler = place.house.join()
-    sent = [*place.house.claim(scheduler), *place.house.claim(scheduler)]
-    place.house.begin(place.house.join("worker"), sent[0])
+    scheduler = place.cluster.join()
+    sent = [*place.cluster.claim(scheduler), *place.cluster.claim(scheduler)]
+    place.cluster.begin(place.cluster.join("worker"), sent[0])
     active, held = re.findall(
         r'<td class="number">(.*?)</td>', get("/queues").source.partition('id="limits"')[2], re.DOTALL
     )

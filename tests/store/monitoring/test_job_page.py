@@ -37,9 +37,9 @@ def paused_for(shop, ticks):
     """A schedule that has missed this many ticks in a pause."""
     job = shop.client.submit(send(), every("1h", misfire="skip"), name="hourly")
     shop.client.pause("hourly")
-    shop.house.bed.pass_time((ticks + 0.5) * 3600)
+    shop.cluster.testbed.pass_time((ticks + 0.5) * 3600)
     shop.client.resume("hourly")
-    shop.house.claim(shop.house.join())
+    shop.cluster.claim(shop.cluster.join())
     return job
 
 

@@ -18,8 +18,8 @@ MISSPELLED = Call("send", {}, "mial")
 def report(way, ready=0, **worker):
     """The scheduler has seen no consumer of the queue."""
     queues = {"mial": {"ready": ready, "consumers": 0, "capped": False}}
-    way.house.run(way.house.store.beat(way.scheduler, {"queues": queues}))
-    way.house.run(way.house.store.beat(way.worker, {"running": 0, **worker}))
+    way.cluster.run(way.cluster.store.beat(way.scheduler, {"queues": queues}))
+    way.cluster.run(way.cluster.store.beat(way.worker, {"running": 0, **worker}))
 
 
 @on_every_store
@@ -30,7 +30,7 @@ def test_a_message_without_a_run_does_not_degrade_the_status(way, how):
     )
     if how == "move":
         way.client.trigger(job)
-    way.house.claim(way.scheduler)
+    way.cluster.claim(way.scheduler)
     report(way, ready=1)
     assert way.client.status().degraded == ["no_consumers"]
     assert way.client.status().problem("no_consumers")[0].endswith("but no worker (queue mial)")
@@ -41,9 +41,9 @@ def test_a_message_without_a_run_does_not_degrade_the_status(way, how):
         assert way.client.status().degraded == ["no_consumers"]  # the published run stays in its queue
         way.client.cancel(f"{job.id}@{way.client.get(job).runs[0]['scheduled_for']}")
     else:
-        way.house.bed.pass_time(60)
+        way.cluster.testbed.pass_time(60)
         report(way, ready=1)
-        assert way.house.sweep(after=0.0).expired == 1
+        assert way.cluster.sweep(after=0.0).expired == 1
     status = way.client.status()
     assert (status.degraded, {each["name"]: each["ready"] for each in status.queues}["mial"]) == ([], 0)
 
@@ -54,10 +54,10 @@ def test_a_new_worker_counts_before_a_scheduler_has_seen_it(way):
         return way.client.explain(job)[0].code
 
     job = way.client.submit(MISSPELLED)
-    way.house.claim(way.scheduler)
+    way.cluster.claim(way.scheduler)
     report(way, ready=1, serves=["mail"])
     assert first() == "no_worker"
-    way.worker = way.house.join("worker")
+    way.worker = way.cluster.join("worker")
     assert first() == "waits_for_worker"  # it has sent no heartbeat yet
     report(way, ready=1, serves=["mial"])
     assert (first(), way.client.status().degraded) == ("waits_for_worker", [])

@@ -10,10 +10,10 @@ import pytest
 from rota import Client, after, cron, every
 from rota.cli.web.access import Access
 from rota.cli.web.server import console
-from rota.sched.member.settings import Settings
 from rota.sched.model.attempts import End
 from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
+from rota.sched.node.settings import Settings
 
 from tests.store.monitoring.test_screens import ODD, begin, send, text
 from tests.store.stores import POSTGRES, on, on_every_store
@@ -63,8 +63,8 @@ def walk(get, address):
         address = link(source, "Next page")
 
 
-def end_all(house, outcome, reason=lambda _: "no"):
-    house.run(house.store.settle([End(run.key, run.fence, outcome, reason=reason(run)) for run in begin(house)]))
+def end_all(cluster, outcome, reason=lambda _: "no"):
+    cluster.run(cluster.store.settle([End(run.key, run.fence, outcome, reason=reason(run)) for run in begin(cluster)]))
 
 
 @on_every_store
@@ -73,7 +73,7 @@ def test_the_pages_of_each_list_have_each_row_once(place):
         five = {}
         for name, outcome in {"ended": "succeeded", "dead": "dead", "live": None}.items():
             five[f"/runs?list={name}&"] = [client.submit(send(), tenant=tenant).id for tenant in "abcde"]
-            end_all(place.house, outcome, lambda run: f"no {run.tenant}") if outcome else begin(place.house)
+            end_all(place.cluster, outcome, lambda run: f"no {run.tenant}") if outcome else begin(place.cluster)
         hourly = [client.submit(send(), cron("0 0 * * *"), name=name).id for name in "abcde"]
         five |= {"/schedules?": hourly, "/runs?list=upcoming&": hourly}
     with reader(place.url) as get:
@@ -93,13 +93,13 @@ def test_the_pages_of_each_list_have_each_row_once(place):
 
 @on(POSTGRES, "sqlite")
 def test_figures_and_empty_lists_lead_to_their_rows(place):
-    house = place.house
-    house.run(house.store.announce([HandlerRow("send", "shop", "mail", {}, {})], ["mail"]))
+    cluster = place.cluster
+    cluster.run(cluster.store.announce([HandlerRow("send", "shop", "mail", {}, {})], ["mail"]))
     with Client.open(place.url) as client:
         dead = client.submit(send(), tenant="acme").id
-        end_all(house, "dead")
+        end_all(cluster, "dead")
         client.submit(Call("other", {}, "mail"), order_key="line")
-        begin(house)
+        begin(cluster)
         client.submit_many([(Call("other", {}, "mail"), after(0))] * 2)
         client.submit(Call("other", {}, "mail"), order_key="line")
         client.submit(Call("other", {}, "mail"), after("1h"))
@@ -129,7 +129,7 @@ def test_figures_and_empty_lists_lead_to_their_rows(place):
 def test_the_search_field_opens_a_job_or_shows_the_matches(place):
     with Client.open(place.url) as client:
         dead = client.submit(send(order={"number": "ORD-1234"}, note=ODD)).id
-        end_all(place.house, "dead")
+        end_all(place.cluster, "dead")
         keyed = client.submit(send(orders=[7, 1234]), after("1h"), key="invoice-7", order_key="line").id
         twins = [client.submit(send(), every("1h"), name="Nightly", tenant=tenant).id for tenant in ("Acme", "Bolt")]
         client.submit(send(), after("1h"), order_key="1234")

@@ -12,13 +12,13 @@ from rota.cli.web.access import Access
 from rota.cli.web.formats import plain
 from rota.cli.web.server import console
 from rota.sched.base.ids import short
-from rota.sched.member.settings import Settings
-from rota.sched.member.trends import Trends
 from rota.sched.model.attempts import End, entry
 from rota.sched.model.backfill import Backfill
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
+from rota.sched.node.settings import Settings
+from rota.sched.node.trends import Trends
 from rota.sched.store.common.backfill import next_batch
 from rota.sched.store.postgres.jobs import needs
 
@@ -55,12 +55,12 @@ def report(ago, seconds):
 
 @on_every_store
 def test_the_figures_outlive_their_workers_and_text_stays_text(place):
-    house, store = place.house, place.store
+    cluster, store = place.cluster, place.store
     assert "No worker has announced a handler" in page(place.url, "/handlers")
-    house.run(store.announce([HandlerRow("idle", "shop", "mail", {}, {})], ["mail"]))
-    house.run(store.leave(house.join("worker"), report(7200, 0.1)))
-    house.run(store.beat(house.join("worker"), report(0, 3)))
-    house.run(store.beat(house.join("worker"), {"running": 1}))  # of an earlier release
+    cluster.run(store.announce([HandlerRow("idle", "shop", "mail", {}, {})], ["mail"]))
+    cluster.run(store.leave(cluster.join("worker"), report(7200, 0.1)))
+    cluster.run(store.beat(cluster.join("worker"), report(0, 3)))
+    cluster.run(store.beat(cluster.join("worker"), {"running": 1}))  # of an earlier release
     with Client.open(place.url) as client:
         found = [(row["handler"], row["changes"], row["day"]["attempts"]) for row in client.handler_figures()]
         assert found == [("charge", ["slower"], 12), (ODD, [], 12), ("idle", [], 0)]
@@ -86,8 +86,8 @@ def send(**args):
     return Call("send", args, "mail")
 
 
-def begin(house):
-    return house.begin(house.join("worker"), *house.claim(house.join()))
+def begin(cluster):
+    return cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join()))
 
 
 def text(source):
@@ -98,15 +98,15 @@ def text(source):
 
 @on_every_store
 def test_lists_show_their_rows_and_offer_the_tenants_beyond_their_page(place):
-    house = place.house
+    cluster = place.cluster
     with Client.open(place.url) as client:
         for name in ("live", "ended", "dead", "upcoming"):
             for tenant in (f"{name}-1", f"{name}-2"):
                 client.submit(send(), after("1h" if name == "upcoming" else 0), tenant=tenant)
         client.submit(send(), every("1h"), name="hourly", tenant="hourly")
     kinds = {"ended": "succeeded", "dead": "dead"}
-    ends = [(run, kinds.get(run.tenant[:-2])) for run in begin(house)]
-    house.run(house.store.settle([End(run.key, run.fence, kind, reason="no") for run, kind in ends if kind]))
+    ends = [(run, kinds.get(run.tenant[:-2])) for run in begin(cluster)]
+    cluster.run(cluster.store.settle([End(run.key, run.fence, kind, reason="no") for run, kind in ends if kind]))
 
     def offered(path, query):
         return re.findall(
@@ -125,15 +125,15 @@ def test_lists_show_their_rows_and_offer_the_tenants_beyond_their_page(place):
 
 @on_every_store
 def test_a_batch_names_its_members_in_each_state(place):
-    house = place.house
+    cluster = place.cluster
     with Client.open(place.url) as client:
         later = client.submit(send(city="later"), after("1h"))
         job = client.submit(send(), needs=[later, *(send(city=city) for city in ("Łódź", ODD, "Oslo", "Rome"))]).id
-        runs = {run.key.job_id: run for run in begin(house)}
+        runs = {run.key.job_id: run for run in begin(cluster)}
         _, done, dead, again, _ = (runs.get(member.job_id) for member in client.members(job))
     error = '{"type": "OSError", "message": "busy"}'
     ends = [End(done.key, done.fence, "succeeded"), End(dead.key, dead.fence, "dead", reason=ODD)]
-    house.run(house.store.settle([*ends, End(again.key, again.fence, "retry", error=error, seconds=3600)]))
+    cluster.run(cluster.store.settle([*ends, End(again.key, again.fence, "retry", error=error, seconds=3600)]))
     shown = text(page(place.url, "/job", f"id={job}"))
     rows = [
         f'send {short(later.id)} {{"city": "later"}} scheduled',
@@ -153,16 +153,16 @@ def test_a_batch_names_its_members_in_each_state(place):
             return await client.retry(again.key)
 
     assert asyncio.run(retry()) == [again.key]
-    assert [run.key for run in begin(house)] == [again.key]
+    assert [run.key for run in begin(cluster)] == [again.key]
 
 
 @on_every_store
 def test_a_schedule_offers_the_backfill_of_its_gaps(place):
-    house = place.house
+    cluster = place.cluster
     with Client.open(place.url) as client:
-        job, scheduler = client.submit(send(), every("1s", misfire="run_all"), name="often").id, house.join()
-        run, *_ = until(lambda: house.claim(scheduler), "a tick")
-    house.change(f"{job}@{run.scheduled_for}", Cancel("overlap=cancel_other", ODD))  # a person's cancel leaves no gap
+        job, scheduler = client.submit(send(), every("1s", misfire="run_all"), name="often").id, cluster.join()
+        run, *_ = until(lambda: cluster.claim(scheduler), "a tick")
+    cluster.change(f"{job}@{run.scheduled_for}", Cancel("overlap=cancel_other", ODD))  # a person's cancel leaves no gap
     shown = page(place.url, "/job", "id=often")
     assert re.search(f"1 tick was missed .* cancelled: .*{ODD} Backfill", text(shown))
     (question,) = re.findall(r'href="/do\?(do=backfill[^"]*)"', shown)
@@ -174,38 +174,40 @@ def test_a_schedule_offers_the_backfill_of_its_gaps(place):
     assert "1 tick was missed" in page(place.url, "/job", "id=often")
 
 
-def buffers(house, statement, values):
-    connection = house.link.connection()
+def buffers(cluster, statement, values):
+    connection = cluster.connection.driver_connection()
     (((found,),),) = connection.execute(f"explain (analyze, buffers, format json) {statement}", values).fetchall()
     return found["Plan"]["Shared Hit Blocks"] + found["Plan"]["Shared Read Blocks"]
 
 
 @on(POSTGRES)
 def test_the_count_of_a_batch_reads_fewer_pages_than_it_has_members(place):
-    house, prefix = place.house, place.house.job().id[:24]
-    jobs = [house.job(id=f"{prefix}{n:012x}") for n in range(1000)]
-    house.submit(*jobs)
+    cluster, prefix = place.cluster, place.cluster.job().id[:24]
+    jobs = [cluster.job(id=f"{prefix}{n:012x}") for n in range(1000)]
+    cluster.submit(*jobs)
     with Client.open(place.url) as client:
         job = client.submit(send(), needs=[each.id for each in jobs]).id
-    claimed = house.claim(house.join(), 500)
-    assert buffers(house, needs.STATES, {"waiter": job, "named": 5}) < 1000
-    runs = house.begin(house.join("worker"), *claimed)
-    house.run(house.store.settle([End(run.key, run.fence, "succeeded") for run in runs]))  # no scheduler notes this
-    assert buffers(house, needs.STATES, {"waiter": job, "named": 5}) < 1000
-    assert house.shown(job).needs["states"] == {"succeeded": len(runs), "scheduled": 1000 - len(runs)}
+    claimed = cluster.claim(cluster.join(), 500)
+    assert buffers(cluster, needs.STATES, {"waiter": job, "named": 5}) < 1000
+    runs = cluster.begin(cluster.join("worker"), *claimed)
+    cluster.run(cluster.store.settle([End(run.key, run.fence, "succeeded") for run in runs]))  # no scheduler notes this
+    assert buffers(cluster, needs.STATES, {"waiter": job, "named": 5}) < 1000
+    assert cluster.shown(job).needs["states"] == {"succeeded": len(runs), "scheduled": 1000 - len(runs)}
 
 
 @on(POSTGRES)
 def test_only_a_glance_at_the_gaps_leaves_earlier_history_unread(place):
-    house = place.house
-    (job,) = house.submit(house.job(when=every("1h")))
-    house.bed.pass_time(3601)
-    (tick,) = (run.scheduled_for for run in house.claim(house.join()))
-    house.cancel(job.id, tick)
-    house.bed.sql("update rota.history set ended_at = scheduled_for - interval '1 ms'")  # the clock was set back
+    cluster = place.cluster
+    (job,) = cluster.submit(cluster.job(when=every("1h")))
+    cluster.testbed.pass_time(3601)
+    (tick,) = (run.scheduled_for for run in cluster.claim(cluster.join()))
+    cluster.cancel(job.id, tick)
+    cluster.testbed.sql("update rota.history set ended_at = scheduled_for - interval '1 ms'")  # the clock was set back
 
     def reasons(**options):
-        found, _ = house.run(next_batch(place.store, Backfill(job.id, tick, tick, "ann", still_wanted=True, **options)))
+        found, _ = cluster.run(
+            next_batch(place.store, Backfill(job.id, tick, tick, "ann", still_wanted=True, **options))
+        )
         return [gap.reason for gap in found.gaps]
 
     assert reasons(dry=True, glance=True) == ["unknown"]
@@ -214,16 +216,16 @@ def test_only_a_glance_at_the_gaps_leaves_earlier_history_unread(place):
 
 @on_every_store
 def test_a_run_that_has_begun_before_is_marked_as_returned(place):
-    house = place.house
-    house.submit(house.job(), house.job())
-    first = begin(house)
+    cluster = place.cluster
+    cluster.submit(cluster.job(), cluster.job())
+    first = begin(cluster)
     assert [run.returned for run in first] == [False, False]
     ends = [
         End(run.key, run.fence, kind, error=entry(1, kind, "later"), redispatch=True)
         for run, kind in zip(first, ("snooze", "release"), strict=True)
     ]
-    house.run(house.store.settle(ends))
-    assert [(run.attempt, run.returned) for run in begin(house)] == [(1, True)] * 2
+    cluster.run(cluster.store.settle(ends))
+    assert [(run.attempt, run.returned) for run in begin(cluster)] == [(1, True)] * 2
 
 
 @on_every_store

@@ -39,25 +39,25 @@ def client(place, monkeypatch):
         yield client
 
 
-def fill(house, client):
+def fill(cluster, client):
     def fields(n):
         tenant = "rare" if n == 0 else ("acme", None)[n % 5 == 1]
         return {"queue": ("mail", "slow")[n % 2], "tenant": tenant, "args": json.dumps({"n": [n % 7]})}
 
-    house.submit(*(house.job(**fields(n // 2)) for n in range(56)))
-    begun = house.begin(house.join("worker"), *house.claim(house.join())[:52])
+    cluster.submit(*(cluster.job(**fields(n // 2)) for n in range(56)))
+    begun = cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join())[:52])
     ends = [
         End(run.key, run.fence, ("dead", "cancelled", "retry", "dead", "succeeded")[n % 5], "no", seconds=3600)
         for n, run in enumerate(begun[4:])
     ]
     for some in (ends[:30], *([end] for end in ends[30:])):  # many end in one instant
-        house.run(house.store.settle(some))
-    later = [house.job(when=Once(after=60 * 3 ** (n % 9)), **fields(n)) for n in range(18)]
-    daily = [house.job(when=every("1d", start="2099-01-01T00:00:00Z"), name=f"s{n}", **fields(n)) for n in range(16)]
-    house.submit(*later, *daily, *(house.job(**fields(n)) for n in range(5)))
-    house.run(submit_jobs(house.store, [house.job(order_key="line", tenant="acme") for _ in range(6)]))
+        cluster.run(cluster.store.settle(some))
+    later = [cluster.job(when=Once(after=60 * 3 ** (n % 9)), **fields(n)) for n in range(18)]
+    daily = [cluster.job(when=every("1d", start="2099-01-01T00:00:00Z"), name=f"s{n}", **fields(n)) for n in range(16)]
+    cluster.submit(*later, *daily, *(cluster.job(**fields(n)) for n in range(5)))
+    cluster.run(submit_jobs(cluster.store, [cluster.job(order_key="line", tenant="acme") for _ in range(6)]))
     for job in (later[3].id, later[4].id, daily[2].id, ends[2].key.job_id):
-        house.change(job, Pause("me"))
+        cluster.change(job, Pause("me"))
     client.pause_queue("slow")
 
 
@@ -81,7 +81,7 @@ def whole(client, kind, state, which):
 @pytest.mark.tier("long")
 @on(POSTGRES, repeat("mariadb"), "sqlite")
 def test_the_steps_of_a_search_have_each_row_of_the_list_once(place, client):
-    fill(place.house, client)
+    fill(place.cluster, client)
     filters = [{}, {"queue": "mail"}, {"tenant": "acme"}, {"tenant": "rare"}, {"search": "3"}, {"order_key": "line"}]
     filters += [{"since": datetime.now(UTC) - timedelta(hours=1), "until": datetime.now(UTC) + timedelta(hours=1)}]
     for kind, states in STATES.items():
@@ -107,7 +107,7 @@ def test_the_steps_of_a_search_have_each_row_of_the_list_once(place, client):
 
 @on(POSTGRES, repeat("mariadb"), "sqlite")
 def test_a_step_that_stops_says_how_far_it_got(place, client):
-    fill(place.house, client)
+    fill(place.cluster, client)
     deaths = sorted((run["died_at"] for run in client.dead()), reverse=True)
     first, *_, last = steps(client, "dead", {"search": "nowhere"})
     assert (first.rows, first.stopped, first.searched, first.reached) == ([], True, BUDGET, deaths[BUDGET - 1])
@@ -130,7 +130,7 @@ def test_a_step_that_stops_says_how_far_it_got(place, client):
 
 @on("sqlite")
 def test_the_command_says_that_its_causes_leave_out_older_runs(place, client, monkeypatch, capsys):
-    fill(place.house, client)
+    fill(place.cluster, client)
     monkeypatch.setattr(common, "client", lambda _: client)
     typer.main.get_command(app).main(["dead", "--causes"], standalone_mode=False)
     assert "for older ones, pass --until 2" in " ".join(capsys.readouterr().err.split())
@@ -138,8 +138,8 @@ def test_the_command_says_that_its_causes_leave_out_older_runs(place, client, mo
 
 @on("sqlite")
 def test_the_metric_for_autoscalers_leaves_out_held_runs(place):
-    _behind_one(place.house)
-    text = exposition(place.house.run(place.store.status()), "")[0].decode()
+    _behind_one(place.cluster)
+    text = exposition(place.cluster.run(place.store.status()), "")[0].decode()
     assert {'rota_queue_backlog{queue="mail"} 0.0', 'rota_queue_held{queue="mail"} 1.0'} <= {*text.splitlines()}
 
 
@@ -159,11 +159,11 @@ SEARCHES = [
 
 @on_every_store
 def test_the_filter_search_finds_values_and_names(place):
-    house = place.house
-    wanted = {text: house.job(args=json.dumps(args, ensure_ascii=False)) for text, args, _ in SEARCHES}
-    wanted |= {"cme-e": house.job(tenant="ACME-EU"), "INVOIC": house.job(handler="send_invoice")}
-    wanted["ÄTLICH"] = house.job(when=every("1h"), name="monätlicher-lauf")
-    house.submit(*wanted.values(), *(house.job(args=json.dumps(args)) for _, _, args in SEARCHES))
+    cluster = place.cluster
+    wanted = {text: cluster.job(args=json.dumps(args, ensure_ascii=False)) for text, args, _ in SEARCHES}
+    wanted |= {"cme-e": cluster.job(tenant="ACME-EU"), "INVOIC": cluster.job(handler="send_invoice")}
+    wanted["ÄTLICH"] = cluster.job(when=every("1h"), name="monätlicher-lauf")
+    cluster.submit(*wanted.values(), *(cluster.job(args=json.dumps(args)) for _, _, args in SEARCHES))
     with Client(place.store) as client:
 
         def found(method, **more):
@@ -172,7 +172,7 @@ def test_the_filter_search_finds_values_and_names(place):
         expected = {text: {job.id} for text, job in wanted.items()}
         assert found(client.jobs) == found(client.jobs, recent=True) == expected
         client.trigger(wanted["ÄTLICH"].id)
-        house.claim(house.join())
+        cluster.claim(cluster.join())
         assert found(client.runs) == expected
         client.cancel(everything=True, schedules=True)
         assert found(client.runs, history=True, recent=True) == expected

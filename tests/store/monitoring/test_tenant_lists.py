@@ -31,17 +31,17 @@ def client(place):
         yield client
 
 
-def submit(house, tenant="acme", **fields):
-    house.submit(job := house.job(tenant=tenant, **fields))
+def submit(cluster, tenant="acme", **fields):
+    cluster.submit(job := cluster.job(tenant=tenant, **fields))
     return job.id
 
 
-def begin(house):
-    return house.begin(house.join("worker"), *house.claim(house.join()))
+def begin(cluster):
+    return cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join()))
 
 
-def end(house, kind, *runs):
-    assert not house.run(house.store.settle([End(run.key, run.fence, kind, "why") for run in runs]))
+def end(cluster, kind, *runs):
+    assert not cluster.run(cluster.store.settle([End(run.key, run.fence, kind, "why") for run in runs]))
 
 
 def shown(page):
@@ -51,18 +51,18 @@ def shown(page):
 @pytest.mark.tier("core")
 @on_every_store
 def test_a_timeline_has_live_dead_and_ended_runs_with_the_names_of_their_schedules(place, client):
-    house = place.house
+    cluster = place.cluster
     for tenant in (None, "other", "acme"):
-        submit(house, tenant, args='{"second":1,"b":2}')
-    end(house, "succeeded", *begin(house))
+        submit(cluster, tenant, args='{"second":1,"b":2}')
+    end(cluster, "succeeded", *begin(cluster))
     for name in ("payroll", "report"):
-        submit(house, name=name, when=every("1d"))
-    house.change("payroll", Trigger("ann"))
-    end(house, "dead", *begin(house))
-    house.change("report", Trigger("ann"))
-    begin(house)
-    house.cancel("payroll")
-    submit(house, name="payroll", when=every("1d"))  # a new schedule takes the name
+        submit(cluster, name=name, when=every("1d"))
+    cluster.change("payroll", Trigger("ann"))
+    end(cluster, "dead", *begin(cluster))
+    cluster.change("report", Trigger("ann"))
+    begin(cluster)
+    cluster.cancel("payroll")
+    submit(cluster, name="payroll", when=every("1d"))  # a new schedule takes the name
 
     page = client.timeline(tenant="acme")
     assert shown(page) == [("payroll", "cancelled"), ("report", "running"), ("payroll", "dead"), (None, "succeeded")]
@@ -76,18 +76,18 @@ def test_a_timeline_has_live_dead_and_ended_runs_with_the_names_of_their_schedul
 
 @on_every_store
 async def test_pages_have_each_run_once_although_runs_change_their_state_between_them(place, client):
-    house = place.house
-    same = at(house.now() - timedelta(seconds=1))
-    ids = [submit(house, when=same) for _ in range(6)]
-    runs = sorted(begin(house), key=lambda run: run.key, reverse=True)
-    end(house, "dead", runs[0], runs[4])
+    cluster = place.cluster
+    same = at(cluster.now() - timedelta(seconds=1))
+    ids = [submit(cluster, when=same) for _ in range(6)]
+    runs = sorted(begin(cluster), key=lambda run: run.key, reverse=True)
+    end(cluster, "dead", runs[0], runs[4])
     first = client.timeline(tenant="acme", limit=2)
 
-    end(house, "succeeded", runs[1], runs[3])
-    end(house, "dead", runs[2])
-    house.run(house.store.redrive(DeadFilter(keys=[runs[0].key]), Redrive("ann")))
-    submit(house)
-    begin(house)
+    end(cluster, "succeeded", runs[1], runs[3])
+    end(cluster, "dead", runs[2])
+    cluster.run(cluster.store.redrive(DeadFilter(keys=[runs[0].key]), Redrive("ann")))
+    submit(cluster)
+    begin(cluster)
     async with AsyncClient(place.store) as later:
         second = await later.timeline(tenant="acme", limit=2, after=first.after)
         third = await later.timeline(tenant="acme", limit=2, after=second.after)
@@ -97,16 +97,16 @@ async def test_pages_have_each_run_once_although_runs_change_their_state_between
 
 @on(POSTGRES)
 def test_a_tick_with_several_rows_shows_its_latest_state_once(place, client):
-    house = place.house
-    submit(house)
-    end(house, "succeeded", *begin(house))
-    submit(house)
-    (run,) = begin(house)
+    cluster = place.cluster
+    submit(cluster)
+    end(cluster, "succeeded", *begin(cluster))
+    submit(cluster)
+    (run,) = begin(cluster)
     skip = """insert into rota.history (job_id, scheduled_for, ended_at, outcome, queue, handler, args, tenant, due_at, attempt, losses)
       select job_id, scheduled_for, now(), 'skipped', queue, handler, args, tenant, due_at, 0, 0 from rota.run, generate_series(1, 3)"""
     place.sql(skip)
     assert shown(client.timeline(tenant="acme")) == [(None, "running"), (None, "succeeded")]
-    end(house, "succeeded", run)
+    end(cluster, "succeeded", run)
     assert shown(client.timeline(tenant="acme", limit=2)) == [(None, "succeeded")] * 2
 
 
@@ -119,14 +119,14 @@ def test_a_cursor_that_no_page_has_returned_is_refused(client, cursor):
 
 @on_every_store
 def test_ended_schedules_are_listed_until_their_last_run_is_gone(place, client, monkeypatch):
-    house = place.house
-    submit(house, name="short", when=every("1h", max_runs=1))
-    nameless = submit(house, "other", when=every("1d"))
-    submit(house, name="going", when=every("1000d"))
-    house.cancel(submit(house, when=after("1d")))
-    house.bed.pass_time(3601)
-    end(house, "dead", *begin(house))
-    house.cancel(nameless)
+    cluster = place.cluster
+    submit(cluster, name="short", when=every("1h", max_runs=1))
+    nameless = submit(cluster, "other", when=every("1d"))
+    submit(cluster, name="going", when=every("1000d"))
+    cluster.cancel(submit(cluster, when=after("1d")))
+    cluster.testbed.pass_time(3601)
+    end(cluster, "dead", *begin(cluster))
+    cluster.cancel(nameless)
 
     other, short = client.ended_schedules(limit=5)
     assert (other["job_id"], other["name"], short["name"], short["schedule"]["every"]) == (
@@ -140,11 +140,11 @@ def test_ended_schedules_are_listed_until_their_last_run_is_gone(place, client, 
     monkeypatch.setattr(lists, "PAGE", 1)
     assert [*client.ended_schedules()] == [other, short]
 
-    house.bed.pass_time(20 * DAY)
-    house.keep_house(30.0 * DAY)
+    cluster.testbed.pass_time(20 * DAY)
+    cluster.run_housekeeping(30.0 * DAY)
     assert len([*client.ended_schedules()]) == 2
-    house.bed.pass_time(20 * DAY)
-    house.keep_house(30.0 * DAY)
+    cluster.testbed.pass_time(20 * DAY)
+    cluster.run_housekeeping(30.0 * DAY)
     assert [each["name"] for each in client.ended_schedules()] == ["short"]
     assert shown(client.timeline(tenant="acme")) == [("short", "dead")]
 
@@ -155,7 +155,7 @@ def test_the_command_line_pages_through_a_timeline_and_lists_ended_schedules(pla
         return CliRunner().invoke(app, line.split(), env={"ROTA_STORE": place.url})
 
     for name, interval in (("early", "1h"), ("late", "1000d")):
-        place.house.cancel(submit(place.house, name=name, when=every(interval)))
+        place.cluster.cancel(submit(place.cluster, name=name, when=every(interval)))
     first = rota("runs --tenant acme --all --limit 1 --json")
     assert json.loads(first.stdout)["schedule_name"] == "late"
     second = rota(f"runs --tenant acme --all --after {first.stderr.split()[-1]}")
@@ -209,7 +209,7 @@ def fill(place, tenants):
                 )
                 connection.exec_driver_sql(f"analyze rota.{table}")
             return
-        now = rfc3339(place.house.now())
+        now = rfc3339(place.cluster.now())
         plain = {"queue": "mail", "handler": "send", "args": "{}", "scheduled_for": now}
         job = plain | {"created_at": now, "is_schedule": False, "paused": False, "version": 1}
         run = plain | {"due_at": now, "reason": "why", "catchup": False, "cancel_requested": False}
@@ -237,7 +237,7 @@ def rows_read(dialect):
 @transaction()
 def counted(store, kind, which):
     before = yield from rows_read(store.dialect)
-    yield from store.find(kind, which).steps()
+    yield from store.find(kind, which).queries()
     return (yield from rows_read(store.dialect)) - before
 
 
@@ -245,7 +245,7 @@ def counted(store, kind, which):
 def test_the_lists_of_a_tenant_do_not_read_the_rows_of_others(place):
     fill(place, ["acme"] * 5 + [f"tenant-{n % 100}" for n in range(OTHERS)])
     for kind, more in LISTS:
-        assert place.house.run(counted(place.store, kind, Filter(tenant="acme", **more))) < OTHERS / 10, (kind, more)
+        assert place.cluster.run(counted(place.store, kind, Filter(tenant="acme", **more))) < OTHERS / 10, (kind, more)
 
 
 @on("sqlite")
@@ -255,7 +255,7 @@ def test_sqlite_reads_a_tenants_lists_from_its_index_and_one_job_by_its_id(place
 
         @transaction()
         def explained():
-            steps, rows = place.store.find(kind, which).steps(), None
+            steps, rows = place.store.find(kind, which).queries(), None
             while True:
                 try:
                     query = steps.send(rows)
@@ -267,12 +267,12 @@ def test_sqlite_reads_a_tenants_lists_from_its_index_and_one_job_by_its_id(place
                         found.extend(row[3] for row in connection.exec_driver_sql(f"explain query plan {whole}"))
                 rows = yield query
 
-        place.house.run(explained())
+        place.cluster.run(explained())
         return " ".join(found)
 
     for kind, more in LISTS:
         assert "_tenant (tenant=?" in plans(kind, Filter(tenant="acme", **more)), (kind, more)
-    job = submit(place.house)
+    job = submit(place.cluster)
     for kind in ("timeline", "run", "dead", "history"):
         assert "(job_id=?)" in plans(kind, Filter(tenant="acme", job=job)), kind
 

@@ -18,8 +18,8 @@ from tests.store.stores import on
 
 @pytest.fixture
 def rota(place):
-    place.house.run(place.house.store.announce([HandlerRow("send", "shop", "mail", {})], ["mail"]))
-    end(place.house, "dead", "no", key="lost")
+    place.cluster.run(place.cluster.store.announce([HandlerRow("send", "shop", "mail", {})], ["mail"]))
+    end(place.cluster, "dead", "no", key="lost")
     with Client.open(place.url) as client:
         client.submit(Call("send", {}, "mail"), every("1h"), name="hourly")
     return lambda line: CliRunner().invoke(app, line.split(), env={"ROTA_STORE": place.url, "ROTA_DEBUG": ""})
@@ -107,7 +107,7 @@ def test_ctrl_c_during_the_wait_for_a_result_names_the_job(rota, monkeypatch):
 @on("sqlite")
 def test_a_move_to_another_queue_names_the_command_for_the_runs_that_stay(place, rota):
     rota("trigger hourly")
-    place.house.claim(place.house.join())
+    place.cluster.claim(place.cluster.join())
     remedy = rota("update hourly --queue post").stderr.split("`rota ")[1].split("`")[0]
     assert rota(remedy).stdout.startswith("0 jobs and 1 single run cancelled")
 

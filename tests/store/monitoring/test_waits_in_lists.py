@@ -25,7 +25,7 @@ def test_a_period_selects_a_sleeping_run_by_its_latest_begin(shop, timeout, rece
 
     shop.submit(approval)
     assert shop.run() == ["sleep"]
-    shop.house.bed.pass_time(60)
+    shop.cluster.testbed.pass_time(60)
     now = datetime.fromisoformat(shop.client.status().now)
     assert [len([*shop.client.runs(recent=recent, **{side: now})]) for side in ("since", "until")] == [0, 1]
     assert (shop.client.cancel(since=now).runs, shop.client.cancel(until=now).runs) == (0, 1)
@@ -45,8 +45,8 @@ def test_a_refused_redrive_names_the_state_that_the_lists_show(shop):
 def line_behind_a_run(shop, behind):
     """The ids of a line whose first job is a waiting run."""
     first = shop.submit(lambda: None, handler={"name": "apply"}, order_key="k")
-    shop.house.bed.wake()
-    shop.house.claim(shop.scheduler)
+    shop.cluster.testbed.wake()
+    shop.cluster.claim(shop.scheduler)
     return [first.id, *(shop.submit(lambda: None, handler={"name": f"n{n}"}, order_key="k").id for n in range(behind))]
 
 
@@ -111,8 +111,8 @@ def test_a_cancel_takes_the_first_job_of_a_line_last_so_that_no_other_starts(sho
     redriven = shop.submit(fails, order_key="k", release_on_dead=True)
     assert shop.run() == ["dead"]
     first = shop.submit(lambda: None, after(delay), handler={"name": "first"}, order_key="k")
-    shop.house.bed.wake()
-    shop.house.claim(shop.scheduler)
+    shop.cluster.testbed.wake()
+    shop.cluster.claim(shop.scheduler)
     shop.client.redrive(redriven)
     done = shop.client.cancel(order_key="k", dry_run=dry_run)
     assert [each.partition("@")[0] for each in done.targets] == [redriven.id, first.id]

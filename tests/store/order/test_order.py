@@ -44,8 +44,8 @@ class Line:
     """A client, a scheduler and a worker. A test begins what is due, and then chooses how each attempt ends."""
 
     def __init__(self, place):
-        self.place, self.house, self.client = place, place.house, Client(place.store)
-        self.scheduler, self.worker = self.house.join(), self.house.join("worker")
+        self.place, self.cluster, self.client = place, place.cluster, Client(place.store)
+        self.scheduler, self.worker = self.cluster.join(), self.cluster.join("worker")
         self.running, self.jobs = {}, {}
 
     def submit(self, *numbers, when=None, order_key="a", **options):
@@ -54,14 +54,14 @@ class Line:
 
     def begin(self):
         """Begins all that is due, and returns the numbers."""
-        begun = self.house.begin(self.worker, *self.house.claim(self.scheduler))
+        begun = self.cluster.begin(self.worker, *self.cluster.claim(self.scheduler))
         new = {int(run.args.strip('{"n: }')): run for run in begun}
         self.running |= new
         return sorted(new)
 
     def end(self, n, kind="succeeded", **more):
         run = self.running[n]
-        assert not self.house.run(self.house.store.settle([End(run.key, run.fence, kind, **more)]))
+        assert not self.cluster.run(self.cluster.store.settle([End(run.key, run.fence, kind, **more)]))
 
     def after(self, n, kind="succeeded", **more):
         self.end(n, kind, **more)
@@ -83,10 +83,10 @@ class Line:
         return self.place.sql(f"select count(*) from {self.table(name)}")[0]
 
 
-def settle_waiters(house):
-    house.run(
+def settle_waiters(cluster):
+    cluster.run(
         waiters.settle(
-            house.store, [edge for edge in house.run(waiters.scan(house.store, waiters.START)) if edge.ended]
+            cluster.store, [edge for edge in cluster.run(waiters.scan(cluster.store, waiters.START)) if edge.ended]
         )
     )
 
@@ -115,7 +115,7 @@ def test_the_client_shows_and_frees_a_blocked_line_and_an_empty_line_leaves_no_r
     assert line.client.cancel(line.jobs[2]).runs == 1
     line.submit(4, order_key=Continuing.of("a", line.jobs[3]))
     assert line.drain() == [[3], [4], [1]]
-    line.house.sweep()
+    line.cluster.sweep()
     assert [line.count(name) for name in ("order_line", "order_place", "order_note")] == [0, 0, 0]
 
 
@@ -128,7 +128,7 @@ def test_a_redriven_job_never_waits_behind_a_job_that_needs_it(line):
     assert (line.begin(), line.after(1, "dead"), line.after(2, "dead")) == ([1], [2], [3])
     line.client.redrive(line.jobs[1], line.jobs[2])
     assert (line.begin(), line.after(3), line.after(1), line.after(2)) == ([], [1], [2], [])
-    settle_waiters(line.house)
+    settle_waiters(line.cluster)
     assert line.drain() == [[4], [5]]
 
 
@@ -180,7 +180,7 @@ def test_a_delay_and_a_pause_keep_their_places_and_an_update_skips_no_job(line):
     (reason,) = line.client.explain(line.jobs[3])
     assert "It waits behind 2 jobs with order key 'a'. The first is job" in reason.text
     assert reason.remedy.endswith("--in 0s")
-    line.house.bed.pass_time(3601)
+    line.cluster.testbed.pass_time(3601)
     assert line.drain() == [[1]]
     assert line.client.explain(line.jobs[3])[0].remedy.startswith("rota resume")
     line.client.resume(line.jobs[2])
@@ -194,11 +194,11 @@ def test_members_get_their_places_before_the_job_that_needs_them(line):
     line.submit(4, needs=members)
     line.submit(5)
     assert (line.begin(), line.after(1), line.after(3), line.after(2)) == ([1, 2], [3], [], [])
-    settle_waiters(line.house)
+    settle_waiters(line.cluster)
     assert (line.begin(), line.after(4)) == ([4], [5])
     line.submit(7, needs=[event.call(6)])
     assert (line.begin(), line.after(6)) == ([6], [])
-    settle_waiters(line.house)
+    settle_waiters(line.cluster)
     assert (line.begin(), line.after(5)) == ([], [7])
 
 
@@ -212,7 +212,7 @@ def test_a_sweep_mends_the_lines_of_jobs_that_have_lost_their_key_in_an_older_re
     line.place.sql(f"delete from {line.table('job')} where id in ('{line.jobs[2]}', '{line.jobs[3]}')")
     assert (line.after(1), line.after(11, "dead")) == ([], [])
     for _ in range(3):
-        line.house.recover(line.scheduler)
+        line.cluster.recover(line.scheduler)
     assert line.begin() == [4]
     assert [each["order_key"] for each in line.client.status().blocked_keys["longest"]] == ["b"]
 
@@ -245,7 +245,7 @@ def test_an_open_submit_holds_up_only_later_submits_of_its_key(line):
         later = pool.submit(other.submit, event.call(3), order_key="a")
         line.submit(11, order_key="b")
         assert line.after(1) == [11]
-        line.house.recover(line.scheduler)
+        line.cluster.recover(line.scheduler)
         assert not later.done()
         first.commit()
         later.result(BOUND)
@@ -272,7 +272,7 @@ def test_a_locked_first_job_gets_its_turn_after_the_commit_and_holds_up_no_other
         line.client.update(line.jobs[2], timeout=5, connection=connection)
         line.end(1)
         assert line.after(11) == [12]
-    line.house.bed.pass_time(1)
+    line.cluster.testbed.pass_time(1)
     assert line.begin() == [2]
 
 
@@ -312,19 +312,19 @@ def test_an_old_snapshot_never_takes_the_place_of_a_later_commit(line):
 
 @on(POSTGRES)
 def test_sql_submits_into_the_same_line_with_the_same_request(line):
-    line.house.sql(
+    line.cluster.sql(
         "insert into rota.handler (name, app, queue, args_schema, seen_at) values ('event', 'accounts', %s, '{}', now())",
         event.call(0).queue,
     )
     submit = "select rota.submit('event', jsonb_build_object('n', %s::int), order_key => %s, key => %s, release_on_dead => true)::text"
     line.submit(1)
-    ((job,),) = line.house.sql(submit, 2, "a", "k")
+    ((job,),) = line.cluster.sql(submit, 2, "a", "k")
     line.submit(3)
     assert line.client.submit(event.call(2), key="k", order_key="a", release_on_dead=True).id == job
     assert (line.begin(), line.after(1), line.after(2, "dead")) == ([1], [2], [3])
     for bad in ("", "a ", "\u00a0a", "x" * 201):
         with pytest.raises(psycopg.errors.InvalidParameterValue, match="order_key is"):
-            line.house.sql(submit, 4, bad, None)
+            line.cluster.sql(submit, 4, bad, None)
 
 
 @pytest.mark.parametrize(
@@ -387,7 +387,7 @@ def test_an_added_member_that_would_wait_for_its_own_batch_is_refused(last_key):
 @pytest.mark.tier("long")
 @on(POSTGRES)
 def test_many_submits_in_one_transaction_keep_their_order_and_seldom_update_their_lines(line):
-    line.house.run(line.house.store.announce(rows_of(app), ["default"]))
+    line.cluster.run(line.cluster.store.announce(rows_of(app), ["default"]))
     with psycopg.connect(line.place.url) as connection:
         for n in range(0, 3000, 300):  # the client and SQL take turns
             for key in "ab":
@@ -401,7 +401,7 @@ def test_many_submits_in_one_transaction_keep_their_order_and_seldom_update_thei
     line.submit(3000)
     places = """select (args ->> 'n')::int, position from rota.order_place p join rota.job j on j.id = p.job_id
         where p.order_key = 'a' order by position"""
-    numbers, positions = zip(*line.house.sql(places), strict=True)
+    numbers, positions = zip(*line.cluster.sql(places), strict=True)
     assert (numbers, len({*positions})) == (tuple(range(3001)), 3001)
     assert updates[0] < 200
     assert 3000 <= line.client.get(line.jobs[3000]).order["ahead"] <= 3400

@@ -31,7 +31,7 @@ def line(place, monkeypatch):
     line = Line(place)
     schema = {"type": "object", "properties": {"n": {"type": "integer"}}, "additionalProperties": False}
     queue = event.call(0).queue
-    place.house.run(place.store.announce([HandlerRow("event", "accounts", queue, schema)], [queue]))
+    place.cluster.run(place.store.announce([HandlerRow("event", "accounts", queue, schema)], [queue]))
     monkeypatch.setattr(common, "client", lambda _: nullcontext(line.client))
     with closing(line.client):
         yield line
@@ -134,7 +134,7 @@ def test_a_confirmation_names_the_call_and_the_next_job(blocked):
 
 
 def test_banners_of_problems_are_marked_and_show_commands_as_code(blocked):
-    blocked.house.lose(blocked.scheduler, blocked.worker)
+    blocked.cluster.lose(blocked.scheduler, blocked.worker)
     for path, query in (("/", ""), ("/job", f"id={blocked.jobs[2]}")):
         banners = page(blocked.place.url, path, query).partition('class="reasons"')[2].partition("</ul>")[0]
         assert "<code>rota " in banners

@@ -39,8 +39,8 @@ def test_a_job_that_was_called_off_dies_without_blocking_its_key(line, way, deat
         line.end(1, "dead")
     else:
         line.place.sql(f"update {line.table('run')} set losses = 100")
-        line.house.lose(line.scheduler, line.worker)
-        line.worker = line.house.join("worker")
+        line.cluster.lose(line.scheduler, line.worker)
+        line.worker = line.cluster.join("worker")
     assert line.client.get(line.jobs[1]).state == "dead"
     assert (line.client.status().blocked_keys["count"], line.begin()) == (0, [2])
 
@@ -54,7 +54,7 @@ def test_a_death_does_not_wait_for_a_caller_that_calls_the_job_off(line, way):
     with psycopg.connect(line.place.url) as connection:
         call_off(line, way, connection=connection)
         assert line.after(1, "dead") == []
-    line.house.recover(line.scheduler)
+    line.cluster.recover(line.scheduler)
     assert (line.client.get(line.jobs[1]).state, line.begin()) == ("dead", [2])
 
 
@@ -63,7 +63,7 @@ def test_a_sweep_frees_the_key_of_a_job_whose_replacement_shows_only_after_its_d
     line.submit(1, 2)
     assert (line.begin(), line.after(1, "dead")) == ([1], [])
     line.place.sql(f"insert into {line.table('replaced_job')} values ('{line.jobs[1]}', '{line.jobs[2]}')")
-    line.house.recover(line.scheduler)
+    line.cluster.recover(line.scheduler)
     assert line.begin() == [2]
 
 
@@ -108,10 +108,10 @@ def test_the_status_says_why_each_key_is_stuck(line, monkeypatch):
     line.submit(13, order_key="paused queue", queue="closed")
     line.client.pause_queue("closed")
     line.submit(14, order_key="queued")
-    line.house.run(line.house.store.limits(SetLimit("queue:narrow", running=1)))
+    line.cluster.run(line.cluster.store.limits(SetLimit("queue:narrow", running=1)))
     line.submit(15, order_key=None, queue="narrow")
     line.submit(16, order_key="held", queue="narrow")
-    line.house.claim(line.scheduler)
+    line.cluster.claim(line.scheduler)
     line.submit(17, order_key="just first")
     for key in [*firsts[1:-1], "delayed", "needs", "paused", "paused queue", "queued", "held", "just first"]:
         line.submit(99, order_key=key)
@@ -150,14 +150,14 @@ def test_a_pause_is_blamed_for_a_run_that_was_on_its_way_to_a_worker(line, monke
     monkeypatch.setattr(order, "SLOW_SECONDS", 0)
     for n in (1, 2):
         line.submit(n, order_key="k", queue="closed")
-    assert line.house.claim(line.scheduler)
+    assert line.cluster.claim(line.scheduler)
     line.client.pause_queue("closed")
     assert stuck(line) == {"k": "paused"}
     assert not line.client.pause(line.jobs[1]).continues
     line.client.resume_queue("closed")
     assert stuck(line) == {"k": "paused"}
     line.client.resume(line.jobs[1])
-    assert line.house.claim(line.scheduler)
+    assert line.cluster.claim(line.scheduler)
     assert [each.remedy.split()[1] for each in line.client.explain(line.jobs[2])] == ["worker"]
 
 
@@ -166,10 +166,10 @@ def test_a_pause_is_blamed_for_a_held_run_and_for_a_queued_later_attempt(line):
     line.submit(1, order_key="again")
     line.begin()
     line.end(1, "retry", redispatch=True)
-    line.house.run(line.house.store.limits(SetLimit("queue:narrow", running=1)))
+    line.cluster.run(line.cluster.store.limits(SetLimit("queue:narrow", running=1)))
     for n, key in enumerate([None, "held", "held", "again"], 2):
         line.submit(n, order_key=key, queue="narrow")
-    line.house.claim(line.scheduler)
+    line.cluster.claim(line.scheduler)
     line.client.pause(line.jobs[1])
     line.client.pause_queue("narrow")
     assert stuck(line) == {"again": "paused", "held": "paused"}

@@ -20,7 +20,7 @@ TICK = "2030-01-01T00:00:00.000000Z"
 
 
 class Calls:
-    """Runs the calls of a store on a link."""
+    """Runs the calls of a store on a connection."""
 
     def __init__(self, store, run):
         self._store, self._run = store, run
@@ -31,7 +31,7 @@ class Calls:
 
 @pytest.fixture
 def mail(place):
-    return Calls(place.store, place.house.run)
+    return Calls(place.store, place.cluster.run)
 
 
 def table(place, name):
@@ -39,12 +39,12 @@ def table(place, name):
 
 
 def running(place):
-    dispatch = place.house.started()[2]
+    dispatch = place.cluster.started()[2]
     return RunKey(dispatch.job_id, dispatch.scheduled_for)
 
 
 def stored(place):
-    names = ("mailbox_lease", "mailbox_binding", "mailbox_letter", "run_start")
+    names = ("mailbox_lease", "mailbox_binding", "mailbox_message", "run_start")
     return [place.sql(f"select count(*) from {table(place, name)}")[0] for name in names]
 
 
@@ -54,18 +54,20 @@ def test_expired_mail_leaves_no_rows(place, mail):
         mail.keep_mailbox(name, EVENTS, seconds)
     mail.post("events", "task.#", "lasting", 600)
     mail.post("events", "task.#", "brief", 60)
-    place.house.bed.pass_time(100)
+    place.cluster.testbed.pass_time(100)
     mail.keep_mailbox("again", [], 600)
-    place.house.keep_house()
+    place.cluster.run_housekeeping()
     assert stored(place) == [2, 2, 1, 0]
 
 
 @on_every_store
-def test_no_two_takers_get_the_same_letter(place, mail):
+def test_no_two_takers_get_the_same_message(place, mail):
     def take(_):
-        with closing(place.store.link("taker")) as link:
+        with closing(place.store.connection("taker")) as connection:
             return [
-                int(body) for got in iter(lambda: link.run(place.store.take_letters(["a"], 3)), []) for _, body in got
+                int(body)
+                for got in iter(lambda: connection.run(place.store.take_messages(["a"], 3)), [])
+                for _, body in got
             ]
 
     mail.keep_mailbox("a", [], 60)
@@ -78,11 +80,11 @@ def test_no_two_takers_get_the_same_letter(place, mail):
 @on("sqlite", POSTGRES)
 def test_an_empty_take_and_a_post_to_nobody_write_nothing(place, mail):
     mail.keep_mailbox("a", EVENTS, 60)
-    idle = place.store.take_letters(["a"], 9), place.store.post("events", "other", "1", 60)
-    with place.engine.connect() as other, closing(place.store.link("idle", 2)) as link:
+    idle = place.store.take_messages(["a"], 9), place.store.post("events", "other", "1", 60)
+    with place.engine.connect() as other, closing(place.store.connection("idle", 2)) as connection:
         if place.store.dialect == "sqlite":
             other.exec_driver_sql("delete from charge")  # takes the lock of the writers
-            assert [link.run(txn) for txn in idle] == [[], 0]
+            assert [connection.run(txn) for txn in idle] == [[], 0]
         else:
             assert [place.store.drive(other, txn) for txn in idle] == [[], 0]
             assert other.scalar(sa.text("select pg_current_xact_id_if_assigned()")) is None
@@ -97,7 +99,7 @@ def test_the_latest_start_is_kept_while_its_run_is_live(place, mail):
     mail.note_starts([(key, 1), *gone, (key, 2)])
     assert [mail.has_started(key, n) for n in (1, 2)] == [False, True]
     mail.note_starts([(key, 1)])  # as after a redrive
-    place.house.keep_house()
+    place.cluster.run_housekeeping()
     assert [mail.has_started(key, n) for n in (1, 2)] == [True, False]
     assert stored(place)[3] == 1
 
@@ -108,7 +110,7 @@ def test_a_locked_run_keeps_its_note_and_does_not_hold_it_up(place, mail):
     with place.engine.begin() as other:
         other.exec_driver_sql(f"select * from {table(place, 'run')} for update")
         mail.note_starts([(key, 1)])
-        place.house.keep_house()
+        place.cluster.run_housekeeping()
     assert mail.has_started(key, 1)
 
 
@@ -119,19 +121,22 @@ def test_a_worker_can_use_all_of_it_behind_a_pooler(store_url, make_pgbouncer):
 
 def test_only_the_role_of_the_workers_may_send_mail(store_url):
     use_all(trust.as_role("worker", store_url))
-    with closing(open_store(trust.as_role("client", store_url))) as store, closing(store.link("test")) as link:
-        assert link.run(store.queue_length("default")) == 0
-        for txn in store.keep_mailbox("b", [], 60), store.post("", "a", "1", 60), store.take_letters(["a"], 1):
+    with (
+        closing(open_store(trust.as_role("client", store_url))) as store,
+        closing(store.connection("test")) as connection,
+    ):
+        assert connection.run(store.queue_length("default")) == 0
+        for txn in store.keep_mailbox("b", [], 60), store.post("", "a", "1", 60), store.take_messages(["a"], 1):
             with pytest.raises(Unreachable, match="may not do this"):
-                link.run(txn)
+                connection.run(txn)
 
 
 def use_all(url):
-    with closing(open_store(url)) as store, closing(store.link("test")) as link:
-        mail, key = Calls(store, link.run), RunKey(new_job_id(), TICK)
+    with closing(open_store(url)) as store, closing(store.connection("test")) as connection:
+        mail, key = Calls(store, connection.run), RunKey(new_job_id(), TICK)
         mail.keep_mailbox("a", EVENTS, 60)
-        assert mail.post("events", "task.#", "1", 60) == mail.count_letters("a") == 1
-        assert mail.take_letters(["a"], 9) == [("a", "1")]
+        assert mail.post("events", "task.#", "1", 60) == mail.count_messages("a") == 1
+        assert mail.take_messages(["a"], 9) == [("a", "1")]
         mail.drop_mailbox("a")
         mail.note_starts([(key, 1)])
         assert (mail.has_started(key, 1), mail.queue_length("default")) == (True, 0)

@@ -12,7 +12,7 @@ import pytest
 from rota import Client, RunFailed, TimedOut, cron
 from rota.cli.main import app
 from rota.sched.model.attempts import End
-from rota.sched.store.conformance import House
+from rota.sched.store.conformance import Cluster
 from rota.sched.store.postgres.create_history_days import make_days, make_history
 from rota.sched.store.transaction import transaction
 from typer.testing import CliRunner
@@ -30,22 +30,22 @@ RANGE = ("--from", "2030-01-01", "--to", "2030-01-04")
 class Nightly:
     """A schedule that has missed the ticks of January 1 to 3. That of January 4 has succeeded."""
 
-    def __init__(self, clock, house, client):
-        self.clock, self.house, self.client = clock, house, client
-        house.submit(house.job(when=cron("0 2 * * *"), name="nightly"))
+    def __init__(self, clock, cluster, client):
+        self.clock, self.cluster, self.client = clock, cluster, client
+        cluster.submit(cluster.job(when=cron("0 2 * * *"), name="nightly"))
         self.wait(days=3, hours=3)
-        self.scheduler = house.join()
+        self.scheduler = cluster.join()
         self.run_all()
 
     def wait(self, **duration):
         self.clock.step(timedelta(**duration))
-        self.house.run(make_history())
+        self.cluster.run(make_history())
 
     def run_all(self):
         """Lets all due runs succeed, and returns their days."""
-        house = self.house
-        begun = house.begin(house.join("worker"), *house.claim(self.scheduler))
-        house.run(house.store.settle([End(run.key, run.fence, "succeeded", result="7") for run in begun]))
+        cluster = self.cluster
+        begun = cluster.begin(cluster.join("worker"), *cluster.claim(self.scheduler))
+        cluster.run(cluster.store.settle([End(run.key, run.fence, "succeeded", result="7") for run in begun]))
         return sorted(run.key.scheduled_for[8:10] for run in begun)
 
     def rota(self, *words):
@@ -55,8 +55,12 @@ class Nightly:
 @pytest.fixture
 def nightly(store_url):
     for clock in clock_of(store_url, datetime(2030, 1, 1, tzinfo=UTC)):
-        with closing(PostgresTestbed(clock.url)) as bed, closing(House(bed)) as house, Client.open(clock.url) as client:
-            yield Nightly(clock, house, client)
+        with (
+            closing(PostgresTestbed(clock.url)) as testbed,
+            closing(Cluster(testbed)) as cluster,
+            Client.open(clock.url) as client,
+        ):
+            yield Nightly(clock, cluster, client)
 
 
 def test_the_command_lists_the_gaps_and_then_fills_them(nightly):
@@ -113,10 +117,12 @@ def test_a_skipped_row_that_has_outlived_the_later_success_makes_no_gap(nightly)
     nightly.client.backfill("nightly", "2030-01-01", "2030-01-01")
     assert nightly.run_all() == ["01", "05"]
     nightly.wait(days=16)
-    with nightly.house.bed._connection.transaction():
-        nightly.house.bed.sql("lock table rota.history_20300104 in access share mode")
-        nightly.house.keep_house()
-    assert [row["outcome"] for row in nightly.house.find("history", tick="2030-01-01T02:00:00.000000Z")] == ["skipped"]
+    with nightly.cluster.testbed._connection.transaction():
+        nightly.cluster.testbed.sql("lock table rota.history_20300104 in access share mode")
+        nightly.cluster.run_housekeeping()
+    assert [row["outcome"] for row in nightly.cluster.find("history", tick="2030-01-01T02:00:00.000000Z")] == [
+        "skipped"
+    ]
     (gap,) = nightly.client.backfill("nightly", "2030-01-01", "2030-01-01", dry_run=True).gaps
     assert gap.reason == "unknown"
 
@@ -129,25 +135,25 @@ def test_a_tick_whose_success_may_be_in_a_detached_day_is_unknown(nightly, then)
     nightly.wait(days=3)
     assert nightly.run_all() == ["08"]
     if then == "pending":  # as an interrupted `detach ... concurrently` leaves it
-        nightly.house.bed.sql(
+        nightly.cluster.testbed.sql(
             "update pg_inherits set inhdetachpending = true where inhrelid = 'rota.history_20300105'::regclass"
         )
     else:
-        nightly.house.bed.sql("alter table rota.history detach partition rota.history_20300105")
+        nightly.cluster.testbed.sql("alter table rota.history detach partition rota.history_20300105")
     if then == "renew":
-        nightly.house.run(transaction()(make_days)(-3, -3))
+        nightly.cluster.run(transaction()(make_days)(-3, -3))
     elif then != "pending":
-        nightly.house.bed.sql(then.format("rota.history_20300105"))
+        nightly.cluster.testbed.sql(then.format("rota.history_20300105"))
     gaps = nightly.client.backfill("nightly", "2030-01-01", "2030-01-07", dry_run=True).gaps
     if then == "pending":
-        nightly.house.bed.sql("update pg_inherits set inhdetachpending = false")
-    for (table,) in nightly.house.bed.sql("select tablename from pg_tables where tablename ~ '0231$|_kept_'"):
-        nightly.house.bed.sql(f"drop table rota.{table}")
+        nightly.cluster.testbed.sql("update pg_inherits set inhdetachpending = false")
+    for (table,) in nightly.cluster.testbed.sql("select tablename from pg_tables where tablename ~ '0231$|_kept_'"):
+        nightly.cluster.testbed.sql(f"drop table rota.{table}")
     assert [gap.reason for gap in gaps] == ["unknown"] * 4 + ["misfire"] * 2
 
 
-def test_a_backfill_needs_the_grants_of_a_worker_and_a_dry_run_those_of_a_reader(house, store_url):
-    house.submit(house.job(when=cron("0 2 * * *", overlap="skip"), name="nightly"))
+def test_a_backfill_needs_the_grants_of_a_worker_and_a_dry_run_those_of_a_reader(cluster, store_url):
+    cluster.submit(cluster.job(when=cron("0 2 * * *", overlap="skip"), name="nightly"))
     for role, dry in (("reader", True), ("worker", False)):
         with Client.open(trust.as_role(role, store_url)) as client:
             assert len(client.backfill("nightly", "2020-01-01", "2020-01-03", unknown=True, dry_run=dry).runs) == 3

@@ -26,7 +26,7 @@ SOON = 0.001
 def client(place):
     page = {"handler": "page", "queue": "alerts", "parameter": "late"}
     rows = [HandlerRow("pay", "shop", "mail", {}, {"on_dead": {"own_late": page}})]
-    place.house.run(place.store.announce(rows, ["mail"]))
+    place.cluster.run(place.store.announce(rows, ["mail"]))
     with Client.open(place.url) as client:
         yield client
 
@@ -35,44 +35,46 @@ def check(place, schedulers=1):
     """Returns the arguments of all alerts so far."""
 
     async def one():
-        link = place.store.async_link("test")
+        connection = place.store.async_connection("test")
         try:
-            await alerts.check_deadlines(place.store, link)
+            await alerts.check_deadlines(place.store, connection)
         finally:
-            await link.close()
+            await connection.close()
 
     async def together():
         await asyncio.gather(*(one() for _ in range(schedulers)))
 
     time.sleep(2 * SOON)
     asyncio.run(together())
-    return [place.house.future(job["id"])["args"]["late"] for job in place.house.find("job", queue="alerts")]
+    return [place.cluster.future(job["id"])["args"]["late"] for job in place.cluster.find("job", queue="alerts")]
 
 
-def run(house, *kinds):
+def run(cluster, *kinds):
     """Begins the due jobs, and ends the first of them in these ways."""
-    begun = house.begin(house.join("worker"), *house.claim(house.join()))
+    begun = cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join()))
     begun.sort(key=lambda each: each.key.scheduled_for)
-    house.run(house.store.settle([End(each.key, each.fence, kind) for each, kind in zip(begun, kinds, strict=False)]))
+    cluster.run(
+        cluster.store.settle([End(each.key, each.fence, kind) for each, kind in zip(begun, kinds, strict=False)])
+    )
     return begun
 
 
 @on_every_store
 def test_each_late_run_is_reported_once_and_no_other_is(place, client):
-    house, names = place.house, ("slow", "dead", "running", "stopped")
+    cluster, names = place.cluster, ("slow", "dead", "running", "stopped")
     late = {name: client.submit(PAY, deadline=SOON, tenant="acme").id for name in names}
     punctual = client.submit(PAY, deadline="1h").id
     time.sleep(2 * SOON)
-    run(house, "succeeded", "dead")
+    run(cluster, "succeeded", "dead")
     client.cancel(late.pop("stopped"), running=True)
-    late["unclaimed"] = client.submit(PAY, deadline=house.now()).id
+    late["unclaimed"] = client.submit(PAY, deadline=cluster.now()).id
     client.cancel(client.submit(PAY, deadline=SOON).id)
     found = check(place, schedulers=3)
     assert sorted(each["job_id"] for each in found) == sorted(late.values())
     assert [[*each["args"].items()] for each in found] == [[*PAY.args.items()]] * 4
     reasons = {each["job_id"]: each["reason"] for each in found}
     assert reasons[late["dead"]] == " ".join(each.text for each in client.explain(late["dead"]))
-    for job in house.find("job", queue="alerts"):
+    for job in cluster.find("job", queue="alerts"):
         assert (job["tenant"], job["policy"]["priority"]) == (None, 9)
     client.redrive(late["dead"])
     client.update(late["unclaimed"], arg={"z": 2})
@@ -81,9 +83,9 @@ def test_each_late_run_is_reported_once_and_no_other_is(place, client):
     assert ended == {job: name == "slow" for name, job in late.items()}
     assert [len(client.get(job).late) for job in (late["slow"], punctual)] == [1, 0]
     scheduler = min(each["id"] for each in client.status().members if each["kind"] == "scheduler")
-    events = house.run(house.store.next_events(scheduler))
+    events = cluster.run(cluster.store.next_events(scheduler))
     assert sorted(each.job_id for each in events if each.type == "run.late") == sorted(late.values())
-    assert house.run(next_check(house.store)) > (house.now() + timedelta(minutes=50)).isoformat()
+    assert cluster.run(next_check(cluster.store)) > (cluster.now() + timedelta(minutes=50)).isoformat()
 
 
 @on_every_store
@@ -92,7 +94,7 @@ def test_many_late_runs_are_explained_together(place, client, monkeypatch):
     large = Call("pay", {"text": "x" * 2 * LARGE}, "mail")
     jobs = {client.submit(call, deadline=SOON).id: call.args for call in (PAY, PAY, PAY, large)}
     time.sleep(2 * SOON)
-    run(place.house, "succeeded", "dead")
+    run(place.cluster, "succeeded", "dead")
     client.pause(paused := client.submit(PAY, deadline=SOON).id, reason="the bank is down")
     found = {each["job_id"]: each for each in check(place)}
     assert {job: each["args"] for job, each in found.items()} == {**jobs, paused: PAY.args}
@@ -104,10 +106,10 @@ def test_many_late_runs_are_explained_together(place, client, monkeypatch):
 def test_a_schedule_has_one_alert_for_its_missed_ticks_and_one_for_an_extra_run(place, client):
     job = client.submit(PAY, every("1h"), name="hourly", deadline="10m").id
     assert check(place) == []
-    place.house.bed.pass_time(5.5 * 3600)
+    place.cluster.testbed.pass_time(5.5 * 3600)
     (alert,) = check(place)
     assert (alert["name"], alert["ticks"], alert["overdue"]) == ("hourly", 5, False)
-    place.house.claim(place.house.join(), closed=["alerts"])
+    place.cluster.claim(place.cluster.join(), closed=["alerts"])
     client.update(job, deadline=SOON)
     extra = client.trigger(job).key
     assert [each["scheduled_for"] for each in check(place) if each != alert] == [extra.scheduled_for]
@@ -117,7 +119,7 @@ def test_a_schedule_has_one_alert_for_its_missed_ticks_and_one_for_an_extra_run(
 def test_a_job_that_takes_over_the_arguments_of_a_later_submit_takes_its_deadline(place, client):
     how = {"key": "sync", "on_conflict": "replace", "max_delay": SOON}
     job = client.submit(PAY, **how).id
-    place.house.claim(place.house.join())
+    place.cluster.claim(place.cluster.join())
     time.sleep(2 * SOON)
     assert client.submit(PAY, deadline=SOON, **how).id == job
     assert [each["job_id"] for each in check(place)] == [job]
@@ -126,9 +128,9 @@ def test_a_job_that_takes_over_the_arguments_of_a_later_submit_takes_its_deadlin
 @on_every_store
 def test_an_overdue_schedule_calls_the_same_handler(place, client):
     client.submit(PAY, every("1d"), name="nightly", expect="26h")
-    place.house.keep_house()
-    place.house.bed.pass_time(27 * 3600)
-    place.house.keep_house()
+    place.cluster.run_housekeeping()
+    place.cluster.testbed.pass_time(27 * 3600)
+    place.cluster.run_housekeeping()
     assert [(each["name"], each["overdue"]) for each in check(place)] == [("nightly", True)]
     assert client.status().late == []
 
@@ -136,14 +138,14 @@ def test_an_overdue_schedule_calls_the_same_handler(place, client):
 @on_every_store
 def test_an_erase_takes_the_alerts_of_the_tenant_and_housekeeping_the_old_reports(place, client):
     client.submit(PAY, deadline=SOON, tenant="acme")
-    client.submit(PAY, at(place.house.now() + timedelta(days=9)), deadline="1h", tenant="acme")
+    client.submit(PAY, at(place.cluster.now() + timedelta(days=9)), deadline="1h", tenant="acme")
     other = client.submit(PAY, deadline=SOON).id
     assert len(check(place)) == 2
     client.erase(tenant="acme")
     assert [each["job_id"] for each in check(place)] == [other]
-    assert place.house.run(next_check(place.store)) is None
+    assert place.cluster.run(next_check(place.store)) is None
     for left in (1, 0):
-        place.house.run(forget_late(place.store, -2 * 86_400))
+        place.cluster.run(forget_late(place.store, -2 * 86_400))
         assert place.sql(f"select count(*) from {place.store.prefix}late") == [left]
         if left:
             client.cancel(other)
@@ -152,26 +154,26 @@ def test_an_erase_takes_the_alerts_of_the_tenant_and_housekeeping_the_old_report
 @on("postgres")
 def test_a_success_that_commits_after_the_deadline_is_punctual(place, client):
     job = client.submit(PAY, deadline="1h").id
-    (begun,) = run(place.house)
+    (begun,) = run(place.cluster)
     with psycopg.connect(place.url) as connection:
         place.store.run_on(connection, place.store.settle([End(begun.key, begun.fence, "succeeded")]))
-        place.house.bed.sql(
+        place.cluster.testbed.sql(
             "update rota.watch set due_at = now(), policy = json_build_object('deadline', now()) where job_id = %s", job
         )
         assert check(place) == []
     assert check(place) == []
-    assert place.house.run(next_check(place.store)) is None
+    assert place.cluster.run(next_check(place.store)) is None
 
 
 @on_every_store
 async def test_a_deploy_gives_stored_schedules_the_options_of_their_handler(place, client):
-    defaults = HandlerDefaults(place.store, place.store.async_link("test"))
+    defaults = HandlerDefaults(place.store, place.store.async_connection("test"))
     plain, paused = (client.submit(PAY, every("1d"), name=name).id for name in ("plain", "paused"))
     own, once = client.submit(PAY, every("1d"), deadline="5m", priority=2).id, client.submit(PAY).id
     client.pause(paused)
 
     async def deploy(**options):
-        place.house.run(place.store.announce([HandlerRow("pay", "shop", "mail", {}, options)], ["mail"]))
+        place.cluster.run(place.store.announce([HandlerRow("pay", "shop", "mail", {}, options)], ["mail"]))
         await defaults.check()
         policies = [client.get(job).job["policy"] or {} for job in (plain, paused, own, once)]
         return [(each.get("priority"), each.get("deadline")) for each in policies]
@@ -186,14 +188,14 @@ async def test_a_deploy_gives_stored_schedules_the_options_of_their_handler(plac
         assert client.submit(PAY, every("1d"), name="plain").id == plain
         assert await deploy() == [(None, None)] * 2 + unchanged
     finally:
-        await defaults.link.close()
+        await defaults.connection.close()
 
 
 @on_every_store
 def test_a_schedule_that_is_older_than_the_deadline_of_its_handler_is_reported(place, client):
     job = client.submit(PAY, every(0.1)).id
     options = {"deadline": SOON, "on_dead": {"own_late": {"handler": "page", "queue": "alerts", "parameter": "late"}}}
-    place.house.run(place.store.announce([HandlerRow("pay", "shop", "mail", {}, options)], ["mail"]))
-    assert place.house.run(follow_handler(place.store, job))
+    place.cluster.run(place.store.announce([HandlerRow("pay", "shop", "mail", {}, options)], ["mail"]))
+    assert place.cluster.run(follow_handler(place.store, job))
     time.sleep(0.2)
     assert {each["job_id"] for each in check(place)} == {job}

@@ -59,7 +59,7 @@ def test_the_next_ticks_count_the_runs_left(shop):
 def test_a_paused_schedule_answers_as_if_it_were_resumed_now(shop, misfire, hours):
     job = shop.client.submit(SEND, every("1h", misfire=misfire, max_runs=4))
     shop.client.pause(job)
-    shop.house.bed.pass_time(3.5 * 3600)
+    shop.cluster.testbed.pass_time(3.5 * 3600)
     cursor = datetime.fromisoformat(shop.client.get(job).job["scheduled_for"])
     assert shop.client.next_ticks(job, 9) == [cursor + n * HOUR for n in hours]
 
@@ -147,7 +147,7 @@ def test_a_run_that_was_triggered_during_the_pause_goes_on(shop):
 def test_an_upsert_starts_the_schedule_again_with_its_runs_left(shop):
     job = sleeping(shop, on_conflict="replace")
     shop.client.cancel(job, future_only=True)
-    declared = shop.house.run(transaction(reads=True)(shop.house.store.declarations)(["payroll"]))
+    declared = shop.cluster.run(transaction(reads=True)(shop.cluster.store.declarations)(["payroll"]))
     (memory,) = json.loads(declared["payroll"]).values()
     assert (memory["runs"], memory["was_cancelled"]) == (1, True)
     call = shop.app.handlers[shop.client.get(job).runs[0]["handler"]].call()

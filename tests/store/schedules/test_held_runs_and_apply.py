@@ -26,64 +26,64 @@ def payroll(when):
     return app
 
 
-def held_jobs(house, number, **fields):
-    gate = _Gate(house, Limit("bank", running=1000))
+def held_jobs(cluster, number, **fields):
+    gate = _Gate(cluster, Limit("bank", running=1000))
     gate.change(PauseLimit("bank", None, "ops"))
-    jobs = [house.job(**fields) for _ in range(number)]
-    house.submit(*jobs)
-    house.bed.pass_time(3601)
+    jobs = [cluster.job(**fields) for _ in range(number)]
+    cluster.submit(*jobs)
+    cluster.testbed.pass_time(3601)
     assert gate.claim() == []
     return gate, [job.id for job in jobs]
 
 
-def test_a_held_run_waits_for_a_limit_and_for_no_time(house):
-    held_jobs(house, 1)
-    with Client.open(house.store.url) as client:
+def test_a_held_run_waits_for_a_limit_and_for_no_time(cluster):
+    held_jobs(cluster, 1)
+    with Client.open(cluster.store.url) as client:
         (run,) = client.runs(state="held")
     assert (run["waits_for"], run["ready_at"]) == ("limit", None)
 
 
-def test_a_pause_that_races_with_admission_stops_the_run_either_way(house):
-    gate, jobs = held_jobs(house, 40)
+def test_a_pause_that_races_with_admission_stops_the_run_either_way(cluster):
+    gate, jobs = held_jobs(cluster, 40)
     gate.change(PauseLimit("bank", 0, ""))
 
     def pause_all():
-        with closing(house.store.link("pauses")) as link:
+        with closing(cluster.store.connection("pauses")) as connection:
             for job in jobs:
-                yield link.run(house.store.change(job, Pause("ops"))).continues
+                yield connection.run(cluster.store.change(job, Pause("ops"))).continues
 
     with ThreadPoolExecutor(1) as pool:
         pausing, started = pool.submit(list, pause_all()), []
         while not pausing.done():
-            started += house.claim(gate.scheduler, limit=1)
+            started += cluster.claim(gate.scheduler, limit=1)
     assert pausing.result() == [False] * len(jobs)
-    assert house.begin(house.join("worker"), *started) == []
+    assert cluster.begin(cluster.join("worker"), *started) == []
     assert gate.claim() == []
 
 
-def test_a_paused_tick_stays_paused_when_its_limit_goes(house):
-    gate = _Gate(house)
+def test_a_paused_tick_stays_paused_when_its_limit_goes(cluster):
+    gate = _Gate(cluster)
     gate.change(SetLimit("queue:mail", running=1))
     gate.submit(0)
     gate.begin()
-    (job,) = house.submit(house.job(when=every("1h")))
-    house.bed.pass_time(3601)
+    (job,) = cluster.submit(cluster.job(when=every("1h")))
+    cluster.testbed.pass_time(3601)
     assert gate.claim() == []
-    house.change(job.id, Pause("ops"))
+    cluster.change(job.id, Pause("ops"))
     gate.change(UnsetLimit("queue:mail"))
     assert gate.claim() == []
-    house.change(job.id, Resume("ops"))
+    cluster.change(job.id, Resume("ops"))
     assert [run.job_id for run in gate.claim()] == [job.id]
 
 
 @pytest.mark.parametrize("fields", [{}, {"when": every("1h", max_runs=1, overlap="skip")}], ids=["once", "last tick"])
 @pytest.mark.parametrize("option", ["--handler=send", "--tenant=acme"])
-def test_filters_pause_and_resume_held_jobs(house, option, fields):
-    _, jobs = held_jobs(house, 2, tenant="acme", **fields)
+def test_filters_pause_and_resume_held_jobs(cluster, option, fields):
+    _, jobs = held_jobs(cluster, 2, tenant="acme", **fields)
     for verb, states in (("pause", {"paused"}), ("resume", {"scheduled", "waiting"})):
-        done = CliRunner().invoke(command, [verb, option, "--store", house.store.url])
+        done = CliRunner().invoke(command, [verb, option, "--store", cluster.store.url])
         assert (done.exit_code, done.output.count(f": {verb}d")) == (0, 2)
-        assert {house.shown(job).state for job in jobs} <= states
+        assert {cluster.shown(job).state for job in jobs} <= states
 
 
 def test_of_concurrent_applies_one_replaces_the_job(store_url):
@@ -102,12 +102,12 @@ def test_of_concurrent_applies_one_replaces_the_job(store_url):
         assert sorted(pool.map(deploy, [app] * 4)) == [[], [], [], ["changed"]]
 
 
-def test_an_apply_whose_answer_is_lost_reports_what_it_has_done(house):
-    plan = applying(house.store, payroll(every("1h")), "deploy", prune=False, dry_run=False)
-    house.run(next(plan))
+def test_an_apply_whose_answer_is_lost_reports_what_it_has_done(cluster):
+    plan = applying(cluster.store, payroll(every("1h")), "deploy", prune=False, dry_run=False)
+    cluster.run(next(plan))
     lost = Unreachable("the connection broke.")
     lost.unknown = True
     plan.throw(lost)
     with pytest.raises(StopIteration) as end:
-        plan.send(house.run(next(plan)))
-    assert ([each.what for each in end.value.value], house.stored()) == (["added"], 1)
+        plan.send(cluster.run(next(plan)))
+    assert ([each.what for each in end.value.value], cluster.stored()) == (["added"], 1)

@@ -10,7 +10,7 @@ import pytest
 from rota import Client
 from rota.sched.base.durations import seconds
 from rota.sched.model.attempts import End
-from rota.sched.store.conformance import House
+from rota.sched.store.conformance import Cluster
 from rota.sched.store.postgres.upkeep import clock_changes
 from rota.sched.timing.schedule import Once, cron, every
 from rota.sched.timing.ticks import first_tick
@@ -28,8 +28,8 @@ CAIRO = "Africa/Cairo"
 @pytest.fixture
 def year(store_url):
     for clock in clock_of(store_url, BEFORE):
-        with closing(PostgresTestbed(clock.url)) as bed, closing(House(bed)) as house:
-            yield Year(clock, house)
+        with closing(PostgresTestbed(clock.url)) as testbed, closing(Cluster(testbed)) as cluster:
+            yield Year(clock, cluster)
 
 
 @pytest.fixture
@@ -44,11 +44,11 @@ def withdrawn(tmp_path, monkeypatch):
     change(False)
 
 
-def recompute(house):
+def recompute(cluster):
     """Recomputes all batches. Returns the number of jobs whose due time changed."""
     moved, after = 0, ""
     while after is not None:
-        after, jobs = house.run(clock_changes.recompute(clock_changes.OUTDATED, after))
+        after, jobs = cluster.run(clock_changes.recompute(clock_changes.OUTDATED, after))
         moved += len(jobs)
     return moved
 
@@ -58,22 +58,22 @@ def test_new_zone_rules_recompute_stored_ticks(year, withdrawn):
         cron(text, tz=CAIRO) for text in ("0 9 * * *", "0 8,9 * * *", "0 9 1 7 *", "0 */6 * * *", "*/5 * * * *")
     ]
     others = [cron("0 9 * * *", tz="Europe/Paris"), cron("0 9 * * *"), every("1h")]
-    house = year.house
+    cluster = year.cluster
     jobs = {year.submit(schedule): schedule for schedule in [*schedules, *others]}
-    before = {job: house.future(job)["scheduled_for"] for job in jobs}
-    house.keep_house()
+    before = {job: cluster.future(job)["scheduled_for"] for job in jobs}
+    cluster.run_housekeeping()
     withdrawn()
-    (line,) = house.keep_house()
+    (line,) = cluster.run_housekeeping()
     assert line.startswith("zone rules 2099a: 4 jobs have a new due time: ")
-    assert house.keep_house() == []
+    assert cluster.run_housekeeping() == []
     for job, schedule in jobs.items():
-        stored = house.future(job)["scheduled_for"]
+        stored = cluster.future(job)["scheduled_for"]
         if schedule in others:
             assert stored == before[job]
         else:
             assert datetime.fromisoformat(stored) == first_tick(schedule, year.clock.now), schedule.cron
     withdrawn(False)
-    assert recompute(house) == 0, "older rules do not change ticks of newer ones"
+    assert recompute(cluster) == 0, "older rules do not change ticks of newer ones"
 
 
 @pytest.mark.parametrize("swept", [True, False])
@@ -85,7 +85,7 @@ async def test_new_zone_rules_neither_lose_nor_repeat_a_tick(year, withdrawn, la
     await year.until(BEFORE + late)
     withdrawn()
     if swept:
-        recompute(year.house)
+        recompute(year.cluster)
     await year.until(BEFORE + DAY)
     hours = {9 * HOUR: [6, 7], 9.5 * HOUR: [5, 7], 10.5 * HOUR: [5, 6], 11 * HOUR: [5, 6]}[late]
     assert [tick.hour for tick in year.ran(job)] == hours
@@ -98,7 +98,7 @@ async def test_new_zone_rules_neither_lose_nor_repeat_a_tick(year, withdrawn, la
 async def test_new_zone_rules_do_not_repeat_the_tick_of_an_interval_in_local_time(year, withdrawn, start):
     await year.begin()
     job = year.submit(every("1d", tz=CAIRO, start=start))
-    first = datetime.fromisoformat(year.house.future(job)["scheduled_for"])
+    first = datetime.fromisoformat(year.cluster.future(job)["scheduled_for"])
     withdrawn()
     await year.until(first + DAY + 2 * HOUR)
     assert year.ran(job) == [first + HOUR, first + HOUR + DAY]
@@ -110,13 +110,13 @@ async def test_the_newest_zone_rules_win_during_a_rolling_update(year, withdrawn
     schedule = cron("0 9 * * *", tz=CAIRO)
     job = year.submit(schedule)
     withdrawn()
-    assert recompute(year.house) == 1
+    assert recompute(year.cluster) == 1
     withdrawn(False)
     await year.until(BEFORE + 12 * HOUR)
-    assert recompute(year.house) == 0
+    assert recompute(year.cluster) == 0
     withdrawn()
-    assert recompute(year.house) == 1
-    assert datetime.fromisoformat(year.house.future(job)["scheduled_for"]) == first_tick(schedule, year.clock.now)
+    assert recompute(year.cluster) == 1
+    assert datetime.fromisoformat(year.cluster.future(job)["scheduled_for"]) == first_tick(schedule, year.clock.now)
     await year.until(BEFORE + 2 * DAY)
     assert [tick.hour for tick in year.ran(job)] == [7, 7]
 
@@ -124,37 +124,37 @@ async def test_the_newest_zone_rules_win_during_a_rolling_update(year, withdrawn
 async def test_a_tick_that_new_rules_move_into_the_past_runs_late(year, withdrawn):
     """The upgrade is at 6:30 UTC. By the old rules the tick is at 7:00 UTC, and by the new rules at 6:00."""
     withdrawn()
-    house = year.house
+    cluster = year.cluster
     await year.begin()
     job = year.submit(cron("0 9,10 * * *", tz=CAIRO))
-    house.sql = year.clock.sql
-    house.sql("update rota.job set zone_data = replace(zone_data, '2099a', '2000a')")
+    cluster.sql = year.clock.sql
+    cluster.sql("update rota.job set zone_data = replace(zone_data, '2099a', '2000a')")
     await year.until(BEFORE + 10.5 * HOUR)
     withdrawn(False)
-    assert recompute(house) == 1
+    assert recompute(cluster) == 1
     await year.until(BEFORE + DAY)
     assert [tick.hour for tick in year.ran(job)] == [6, 7]
 
 
 def test_a_removed_zone_pauses_only_its_own_schedules(year, withdrawn):
-    house = year.house
+    cluster = year.cluster
     gone, good = year.submit(cron("0 9 * * *", tz=CAIRO)), year.submit(cron("0 9 * * *", tz=CAIRO))
     year.clock.sql("""update rota.job set schedule = '{"cron": "0 9 * * *", "tz": "Mars/Base"}' where id = %s""", gone)
     withdrawn()
-    assert recompute(house) == 1
+    assert recompute(cluster) == 1
     paused = "select paused, paused_reason from rota.job left join rota.pause on target = id::text where id = %s"
     assert year.clock.sql(paused, good) == [(False, None)]
     ((was_paused, reason),) = year.clock.sql(paused, gone)
     assert was_paused
     assert "'Mars/Base' does not exist" in reason
-    with closing(Client(house.store, "ann")) as client:
+    with closing(Client(cluster.store, "ann")) as client:
         assert client.explain(gone)[0].text.startswith(f"Rota paused it: {reason}")
 
 
-async def mend(house):
+async def mend(cluster):
     """Runs a round of maintenance. Returns the seconds by which the clock was set back, or None."""
     back = "the store's clock was set back by "
-    lines = await asyncio.to_thread(house.keep_house)
+    lines = await asyncio.to_thread(cluster.run_housekeeping)
     return next(
         (seconds(line.removeprefix(back).partition(":")[0], "") for line in lines if line.startswith(back)), None
     )
@@ -163,26 +163,26 @@ async def mend(house):
 @pytest.mark.tier("long")
 async def test_schedules_and_retries_do_not_wait_after_the_clock_was_a_day_ahead(year):
     """Without `follow_clock` (sched/store/postgres/upkeep/clock_changes.py) all of them wait for a day."""
-    house, clock = year.house, year.clock
+    cluster, clock = year.cluster, year.clock
     await year.begin()
     often, regular, daily = year.submit(every(5)), year.submit(cron("*/20 * * * *")), year.submit(cron("0 2 * * *"))
     await year.until(BEFORE + MINUTE)
-    assert await mend(house) is None
+    assert await mend(cluster) is None
     clock.step(DAY)
     await year.until(clock.now + 25 * MINUTE)
-    assert await mend(house) is None
+    assert await mend(cluster) is None
     ahead = year.ran(regular)
     failing = year.submit(Once())
-    (dispatch,) = [d for d in house.claim(year.scheduler) if d.job_id == failing]
-    (begun,) = house.begin(year.worker, dispatch)
+    (dispatch,) = [d for d in cluster.claim(year.scheduler) if d.job_id == failing]
+    (begun,) = cluster.begin(year.worker, dispatch)
     error = '{"error": "x"}'
-    house.run(house.store.settle([End(begun.key, begun.fence, "retry", seconds=10.0, error=error)]))
+    cluster.run(cluster.store.settle([End(begun.key, begun.fence, "retry", seconds=10.0, error=error)]))
     at_once = year.submit(Once())
 
     clock.step(-DAY)
     now = clock.now
-    assert await mend(house) == pytest.approx(86_400)
-    assert await mend(house) is None
+    assert await mend(cluster) == pytest.approx(86_400)
+    assert await mend(cluster) is None
     due = dict(clock.sql("select id::text, next_run_at from rota.job"))
     assert now < due[often] <= now + timedelta(seconds=5.1)
     assert now < due[regular] <= now + 20 * MINUTE
@@ -191,7 +191,7 @@ async def test_schedules_and_retries_do_not_wait_after_the_clock_was_a_day_ahead
     retry = "select ready_at, retry_at from rota.run where job_id = %s"
     assert clock.sql(retry, failing) == [(now + timedelta(seconds=10),) * 2]
 
-    house.cancel(often)
+    cluster.cancel(often)
     await year.until(now + DAY + 20 * MINUTE)
     ran = year.ran(regular)
     assert len(ran) == len(set(ran)), "a tick that ran while the clock was ahead does not run again at its time"
@@ -201,40 +201,40 @@ async def test_schedules_and_retries_do_not_wait_after_the_clock_was_a_day_ahead
 
 @pytest.mark.parametrize("sweeps", [0, 2])
 async def test_a_clock_that_was_ahead_only_between_two_rounds_is_noticed(year, sweeps):
-    house, clock = year.house, year.clock
+    cluster, clock = year.cluster, year.clock
     await year.begin()
-    await mend(house)
+    await mend(cluster)
     clock.step(HOUR)
-    house.sweep()
+    cluster.sweep()
     year.submit(Once())
     clock.step(-HOUR)
     for _ in range(sweeps):
-        house.sweep()
-    assert await mend(house) == pytest.approx(3600)
+        cluster.sweep()
+    assert await mend(cluster) == pytest.approx(3600)
     assert clock.sql("select next_run_at from rota.job") == [(clock.now,)]
 
 
 async def test_a_retry_is_corrected_although_it_lost_its_message_after_the_step(year):
-    house, clock = year.house, year.clock
-    *_, dispatch, begun = house.started()
+    cluster, clock = year.cluster, year.clock
+    *_, dispatch, begun = cluster.started()
     clock.step(HOUR)
-    house.run(house.store.settle([End(begun.key, begun.fence, "retry", seconds=10.0, error="{}")]))
-    await mend(house)
+    cluster.run(cluster.store.settle([End(begun.key, begun.fence, "retry", seconds=10.0, error="{}")]))
+    await mend(cluster)
     clock.step(-HOUR)
-    assert house.run(house.store.redispatch([(begun.key, dispatch.dispatch)])) == 1
-    await mend(house)
+    assert cluster.run(cluster.store.redispatch([(begun.key, dispatch.dispatch)])) == 1
+    await mend(cluster)
     assert clock.sql("select ready_at from rota.run") == [(clock.now + timedelta(seconds=10),)]
 
 
 async def test_setting_the_clock_back_repeats_no_tick(year):
-    house = year.house
+    cluster = year.cluster
     await year.begin()
     job = year.submit(cron("*/10 * * * *"))
     await year.until(BEFORE + 2 * HOUR + MINUTE)
-    assert await mend(house) is None
+    assert await mend(cluster) is None
     ran, due = year.ran(job), year.clock.sql("select next_run_at from rota.job")
     year.clock.step(-HOUR)
-    assert await mend(house) is not None
+    assert await mend(cluster) is not None
     assert year.clock.sql("select next_run_at from rota.job") == due
     await year.until(BEFORE + 2 * HOUR + 11 * MINUTE)
     assert year.ran(job) == [*ran, BEFORE + 2 * HOUR + 10 * MINUTE]
@@ -245,10 +245,10 @@ async def test_a_schedule_steps_over_the_missed_tick_that_ran_while_the_clock_wa
     job = year.submit(cron("*/10 * * * *", misfire="run_earliest"))
     year.clock.step(DAY + 5 * MINUTE)
     await year.until(year.clock.now + 6 * MINUTE)
-    await mend(year.house)
+    await mend(year.cluster)
     early = year.ran(job)
     year.clock.set(BEFORE + MINUTE)
-    await mend(year.house)
+    await mend(year.cluster)
     await year.until(BEFORE + 31 * MINUTE)
     assert sorted(year.ran(job)) == sorted([*early, BEFORE + 20 * MINUTE, BEFORE + 30 * MINUTE])
 
@@ -259,12 +259,12 @@ async def test_an_outage_catches_up_no_tick_that_ran_while_the_clock_was_ahead(y
     job = year.submit(cron("*/10 * * * *"))
     year.clock.step(105 * MINUTE)
     await year.until(BEFORE + 121 * MINUTE)
-    await mend(year.house)
+    await mend(year.cluster)
     year.clock.set(BEFORE + MINUTE)
-    await mend(year.house)
+    await mend(year.cluster)
     year.clock.set(BEFORE + 115 * MINUTE)
     if updated:  # an update settles the due ticks by itself
-        with closing(Client(year.house.store, "ann")) as client:
+        with closing(Client(year.cluster.store, "ann")) as client:
             client.update(job, cron("0-59/10 * * * *"))
     await year.until(BEFORE + 131 * MINUTE)
     assert sorted(year.ran(job)) == [BEFORE + n * MINUTE for n in (100, 110, 120, 130)]
@@ -276,23 +276,23 @@ async def test_an_earlier_jump_of_the_clock_costs_no_tick_after_the_next_one(yea
     for begin in (BEFORE, BEFORE + 61 * MINUTE):
         year.clock.set(begin + 35 * MINUTE)
         await year.until(year.clock.now + 6 * MINUTE)
-        await mend(year.house)
+        await mend(year.cluster)
         year.clock.set(begin + MINUTE)
-        await mend(year.house)
+        await mend(year.cluster)
         await year.until(begin + 61 * MINUTE)
     assert sorted(year.ran(job)) == [BEFORE + n * 10 * MINUTE for n in range(1, 13)]
 
 
 def test_a_member_that_died_while_the_clock_was_ahead_is_declared_dead(year):
-    house = year.house
-    worker = house.join("worker")
+    cluster = year.cluster
+    worker = cluster.join("worker")
     year.clock.step(DAY)
-    house.run(house.store.beat(worker, {}))
-    house.sweep()
+    cluster.run(cluster.store.beat(worker, {}))
+    cluster.sweep()
     year.clock.step(-DAY)
-    assert house.sweep().dead_members == []
+    assert cluster.sweep().dead_members == []
     dead = []
     for _ in range(4):  # a longer gap between sweeps would count as a stall of the store
         year.clock.step(timedelta(seconds=5))
-        dead += house.sweep().dead_members
+        dead += cluster.sweep().dead_members
     assert dead == [worker]

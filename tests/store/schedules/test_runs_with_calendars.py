@@ -135,27 +135,30 @@ def test_a_month_keeps_its_day_when_the_schedule_gets_another_handler():
 
 @on_every_store
 def test_each_store_keeps_the_nominal_date_through_a_redrive_a_backfill_and_an_edit(place):
-    house, app = place.house, payroll(replace(PAYROLL, misfire="run_earliest", overlap="wait"), closed=["2025-10-31"])
-    scheduler, worker = house.join(), house.join("worker")
-    house.queues.append("wages")
+    cluster, app = (
+        place.cluster,
+        payroll(replace(PAYROLL, misfire="run_earliest", overlap="wait"), closed=["2025-10-31"]),
+    )
+    scheduler, worker = cluster.join(), cluster.join("worker")
+    cluster.queues.append("wages")
 
     def run(outcome="succeeded", **more):
-        (begun,) = house.begin(worker, *house.claim(scheduler))
-        house.run(house.store.settle([End(begun.key, begun.fence, outcome, **more)]))
+        (begun,) = cluster.begin(worker, *cluster.claim(scheduler))
+        cluster.run(cluster.store.settle([End(begun.key, begun.fence, outcome, **more)]))
         return begun.key.scheduled_for[:10], json.loads(begun.policy)["nominal_date"]
 
     with Client.open(place.url) as client:
         client.apply(app)
-        past, table = "'2025-05-30T15:00:00.000000Z'", f"{house.store.prefix}job"
+        past, table = "'2025-05-30T15:00:00.000000Z'", f"{cluster.store.prefix}job"
         place.sql(f"update {table} set scheduled_for = {past}, next_run_at = {past}, zone_data = null")
         assert run("dead", reason="the bank is down") == ("2025-05-30", "2025-05-31")
         client.redrive("payroll")
         assert run() == ("2025-05-30", "2025-05-31")
         assert len(client.backfill("payroll", "2025-10-01", "2025-11-30").runs) == 2
-        first = house.claim(scheduler)
+        first = cluster.claim(scheduler)
         client.apply(payroll(app.schedules["payroll"].when, timeout=9, closed=["2025-10-31"]))
-        (begun,) = house.begin(worker, *first)
-        house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")]))
+        (begun,) = cluster.begin(worker, *first)
+        cluster.run(cluster.store.settle([End(begun.key, begun.fence, "succeeded")]))
         assert json.loads(begun.policy)["nominal_date"] == "2025-10-31"
         assert run() == ("2025-11-28", "2025-11-30")
         client.set_calendar("firm", closed=["2025-05-30"])

@@ -18,7 +18,7 @@ import psycopg
 import pytest
 from rota.sched.base.errors import UsageError
 from rota.sched.model.edits import Pause, Resume, Trigger, Update
-from rota.sched.store.conformance import House
+from rota.sched.store.conformance import Cluster
 from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL
 from rota.sched.timing.schedule import Schedule, cron, every
 from rota.sched.timing.ticks import next_tick
@@ -44,8 +44,8 @@ SCHEDULES = [
 @pytest.fixture
 def year(store_url):
     for clock in clock_of(store_url, BEGIN):
-        with closing(PostgresTestbed(clock.url)) as bed, closing(House(bed)) as house:
-            yield Year(clock, house)
+        with closing(PostgresTestbed(clock.url)) as testbed, closing(Cluster(testbed)) as cluster:
+            yield Year(clock, cluster)
 
 
 def ticks(schedule, since, until):
@@ -76,7 +76,7 @@ async def test_each_tick_runs_once_despite_changes_at_any_time(year, seed):
         await year.until(at - timedelta(microseconds=1))  # ticks at exactly `at` are not claimed yet
         year.clock.set(at)
         new = Schedule(**draw.choice(SCHEDULES), misfire=draw.choice(["run_latest", "run_all"]))
-        done = year.house.change(job_id, Update("test", when=new, version=version))
+        done = year.cluster.change(job_id, Update("test", when=new, version=version))
         version = done.version
         expected += ticks(schedule, since, at)
         schedule, since = new, at
@@ -112,13 +112,13 @@ async def test_changes_neither_lose_a_tick_nor_make_runs_overlap(year, overlap):
         await year.until(at - timedelta(microseconds=1))
         year.clock.set(at)
         new = Schedule(**draw.choice(SCHEDULES), overlap=overlap)
-        year.house.change(job_id, Update("test", when=new))
+        year.cluster.change(job_id, Update("test", when=new))
         expected += ticks(schedule, since, at)
         schedule, since = new, at
     end = since + timedelta(hours=6)
     expected += ticks(schedule, since, end)
     await year.until(end)
-    year.house.change(job_id, Update("test", when=cron("0 0 1 1 *", overlap=overlap)))
+    year.cluster.change(job_id, Update("test", when=cron("0 0 1 1 *", overlap=overlap)))
     await year.until(end + timedelta(days=40))
     await year.end()
     account = accounts(year.clock, {job_id: expected})[job_id]
@@ -131,7 +131,7 @@ async def test_a_new_max_runs_counts_earlier_runs(year):
     job_id = year.submit(Schedule(every=3600, max_runs=5))
 
     def change(**words):
-        return year.house.change(job_id, Update("test", parts=words))
+        return year.cluster.change(job_id, Update("test", parts=words))
 
     await year.until(BEGIN + timedelta(hours=3.5))
     assert len(year.ran(job_id)) == 3
@@ -153,101 +153,101 @@ async def test_a_change_after_the_clock_was_set_back_repeats_no_tick(year):
     job_id = year.submit(Schedule(cron="0 * * * *"))
     await year.until(BEGIN + timedelta(hours=3, minutes=1))
     year.clock.step(timedelta(hours=-2))
-    year.house.change(job_id, Update("test", parts={"cron": "*/20 * * * *"}))
+    year.cluster.change(job_id, Update("test", parts={"cron": "*/20 * * * *"}))
     await year.until(BEGIN + timedelta(hours=4, minutes=1))
     ran = [tick for (tick,) in year.clock.sql("select scheduled_for from rota.history order by 1")]
     assert ran == [BEGIN + timedelta(minutes=m) for m in (60, 120, 180, 200, 220, 240)]
 
 
-def test_changes_wake_a_sleeping_scheduler_only_if_needed(house):
+def test_changes_wake_a_sleeping_scheduler_only_if_needed(cluster):
     """Without WAKE (sched/store/postgres/jobs/changes.py) only the next poll would find the jobs, seconds later."""
-    scheduler = house.join()
-    job = house.job(when=every("30d"))
-    house.submit(job)
-    house.claim(scheduler)
-    with psycopg.connect(house.bed.url, autocommit=True) as connection:
+    scheduler = cluster.join()
+    job = cluster.job(when=every("30d"))
+    cluster.submit(job)
+    cluster.claim(scheduler)
+    with psycopg.connect(cluster.testbed.url, autocommit=True) as connection:
         connection.execute(f"listen {WAKE_CHANNEL}")
 
         def update(**words):
             run_now = words.pop("run_now", False)
-            house.change(job.id, Update("me@here", parts=words, run_now=run_now))
+            cluster.change(job.id, Update("me@here", parts=words, run_now=run_now))
 
         for do, woken in (
             (lambda: update(every="20d"), False),
             (lambda: update(misfire="skip"), False),
-            (lambda: house.change(job.id, Pause("me@here")), False),
-            (lambda: house.change(job.id, Resume("me@here")), False),
+            (lambda: cluster.change(job.id, Pause("me@here")), False),
+            (lambda: cluster.change(job.id, Resume("me@here")), False),
             (lambda: update(run_now=True), True),
-            (lambda: house.change(job.id, Trigger("me@here")), True),
+            (lambda: cluster.change(job.id, Trigger("me@here")), True),
             (lambda: update(every=3), True),
-            (lambda: house.change(job.id, Pause("me@here")), False),
-            (lambda: house.change(job.id, Resume("me@here")), True),
-            (lambda: house.change("mail", Pause("me@here", queue=True)), True),  # as each change of a limit
-            (lambda: house.change("mail", Resume("me@here", queue=True)), True),
+            (lambda: cluster.change(job.id, Pause("me@here")), False),
+            (lambda: cluster.change(job.id, Resume("me@here")), True),
+            (lambda: cluster.change("mail", Pause("me@here", queue=True)), True),  # as each change of a limit
+            (lambda: cluster.change("mail", Resume("me@here", queue=True)), True),
         ):
             do()
-            assert heard(connection, house) == [""] * woken
+            assert heard(connection, cluster) == [""] * woken
 
 
-def test_correcting_a_broken_schedule_resumes_it(house):
+def test_correcting_a_broken_schedule_resumes_it(cluster):
     """Its old tick is recorded as skipped. A job that a user paused stays paused."""
-    job, paused = house.job(when=every(3600)), house.job(when=every(3600))
-    house.submit(job, paused)
-    house.change(paused.id, Pause("me@here"))
-    house.sql("""update rota.job set schedule = '{"cron": "0 2 * * *", "tz": "Mars/Base"}'""")
-    house.bed.pass_time(3601)
-    scheduler = house.join()
-    assert house.claim(scheduler) == []
-    assert [house.shown(each.id).state for each in (job, paused)] == ["paused", "paused"]
+    job, paused = cluster.job(when=every(3600)), cluster.job(when=every(3600))
+    cluster.submit(job, paused)
+    cluster.change(paused.id, Pause("me@here"))
+    cluster.sql("""update rota.job set schedule = '{"cron": "0 2 * * *", "tz": "Mars/Base"}'""")
+    cluster.testbed.pass_time(3601)
+    scheduler = cluster.join()
+    assert cluster.claim(scheduler) == []
+    assert [cluster.shown(each.id).state for each in (job, paused)] == ["paused", "paused"]
     with pytest.raises(UsageError, match="cannot be computed: give a complete one"):
-        house.change(job.id, Update("me@here", parts={"misfire": "skip"}))
+        cluster.change(job.id, Update("me@here", parts={"misfire": "skip"}))
     for each in (job, paused):
-        house.change(each.id, Update("me@here", when=every(60)))
-    assert [house.shown(each.id).state for each in (job, paused)] == ["scheduled", "paused"]
-    (past,) = house.shown(job.id).history
+        cluster.change(each.id, Update("me@here", when=every(60)))
+    assert [cluster.shown(each.id).state for each in (job, paused)] == ["scheduled", "paused"]
+    (past,) = cluster.shown(job.id).history
     assert "its schedule could not be computed" in past["reason"]
-    house.bed.pass_time(61)
-    assert [d.job_id for d in house.claim(scheduler)] == [job.id]
+    cluster.testbed.pass_time(61)
+    assert [d.job_id for d in cluster.claim(scheduler)] == [job.id]
 
 
-def test_concurrent_changes_and_claims_neither_lose_nor_repeat_a_tick(house):
+def test_concurrent_changes_and_claims_neither_lose_nor_repeat_a_tick(cluster):
     """Two schedulers claim while a third connection changes. Both schedules have a tick at each full second.
 
     Without `for update` in LOCK (sched/store/postgres/jobs/changes.py) a change also settles ticks that are being claimed.
     """
     start = datetime.now(UTC).replace(microsecond=0)
     schedules = [every(1, start=start, misfire="run_all"), every(0.5, start=start, misfire="run_all")]
-    jobs = [house.job(when=schedules[0]) for _ in range(20)]
-    house.submit(*jobs)
-    members, end = [house.join(), house.join()], time.monotonic() + 4
+    jobs = [cluster.job(when=schedules[0]) for _ in range(20)]
+    cluster.submit(*jobs)
+    nodes, end = [cluster.join(), cluster.join()], time.monotonic() + 4
     enough = threading.Event()
 
     def work(n):
         claimed = 0
-        with closing(house.store.link("claim")) as link:
+        with closing(cluster.store.connection("claim")) as connection:
             while not enough.is_set():
-                house.bed.wake()
-                claimed += len(link.run(house.scheduling.claim(members[n], (), 100)).dispatches)
-                claimed += len(link.run(house.scheduling.fire(members[n], 100)).dispatches)
+                cluster.testbed.wake()
+                claimed += len(connection.run(cluster.scheduling.claim(nodes[n], (), 100)).dispatches)
+                claimed += len(connection.run(cluster.scheduling.fire(nodes[n], 100)).dispatches)
         return claimed
 
     def change():
         changed = 0
-        with closing(house.store.link("change")) as link:
+        with closing(cluster.store.connection("change")) as connection:
             while time.monotonic() < end or changed <= 40:
                 for job in jobs:
                     update = Update("test", when=schedules[(changed // len(jobs) + 1) % 2])
-                    changed += link.run(house.store.change(job.id, update)).changed
+                    changed += connection.run(cluster.store.change(job.id, update)).changed
 
     with ThreadPoolExecutor(3) as pool:
         working = [pool.submit(work, n) for n in range(2)]
         pool.submit(change).result()
         enough.set()
         claimed = sum(each.result() for each in working)
-    claimed += len(house.claim(members[0], limit=5000))
-    assert house.sql("select count(*)::int from rota.run") == [(claimed,)]
+    claimed += len(cluster.claim(nodes[0], limit=5000))
+    assert cluster.sql("select count(*)::int from rota.run") == [(claimed,)]
     for job in jobs:
-        rows = house.sql("select scheduled_for from rota.run where job_id = %s order by 1", job.id)
+        rows = cluster.sql("select scheduled_for from rota.run where job_id = %s order by 1", job.id)
         whole = [tick for (tick,) in rows if not tick.microsecond]
         assert len(whole) >= 3
         assert {b - a for a, b in pairwise(whole)} == {timedelta(seconds=1)}

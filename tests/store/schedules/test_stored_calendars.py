@@ -35,16 +35,16 @@ def client(place):
 
 def day(place, job):
     """The date of the stored cursor."""
-    return place.house.future(job.id)["scheduled_for"][:10]
+    return place.cluster.future(job.id)["scheduled_for"][:10]
 
 
 def stored(place, job):
-    return place.house.future(job.id)["schedule"]
+    return place.cluster.future(job.id)["schedule"]
 
 
 def close_without_sweep(place, *days):
     """Changes the calendar as a client does that dies after the commit."""
-    place.house.run(transaction()(write_calendar)(place.store, Calendar("factory", closed=days)))
+    place.cluster.run(transaction()(write_calendar)(place.store, Calendar("factory", closed=days)))
 
 
 def sql(place, text):
@@ -85,13 +85,13 @@ def test_a_change_moves_exactly_the_ticks_on_its_days(place, client, monkeypatch
     whens += [payday(calendar="other"), cron("0 17 15 * *", calendar="factory", roll="next", start=START)]
     jobs = [client.submit(PAY, when) for when in whens]
     client.pause(jobs[0])
-    before = [place.house.future(job.id) for job in jobs]
+    before = [place.cluster.future(job.id) for job in jobs]
     assert client.set_calendar("factory", closed=[LAST]) == 4
     assert [day(place, job) for job in jobs] == [BEFORE, BEFORE, "2060-04-01", "2060-04-30", LAST, "2060-03-15"]
-    assert place.house.future(jobs[1].id)["next_run_at"].startswith(BEFORE)
+    assert place.cluster.future(jobs[1].id)["next_run_at"].startswith(BEFORE)
     assert client.set_calendar("factory", closed=[LAST]) == 0
     assert client.set_calendar("factory") == 4
-    assert [place.house.future(job.id) for job in jobs] == before
+    assert [place.cluster.future(job.id) for job in jobs] == before
 
 
 @on_every_store
@@ -100,7 +100,7 @@ def test_a_scheduler_finishes_the_sweep_and_an_edit_does_not_wait_for_it(place, 
     close_without_sweep(place, LAST)
     assert client.update(edited, misfire="skip").next.startswith(BEFORE)
     assert (day(place, waits), day(place, edited)) == (LAST, BEFORE)
-    assert "calendar factory: 1 schedule has a new next tick" in place.house.keep_house()
+    assert "calendar factory: 1 schedule has a new next tick" in place.cluster.run_housekeeping()
     assert day(place, waits) == BEFORE
 
 
@@ -109,7 +109,7 @@ def test_a_newer_release_of_holidays_wins(place, client, monkeypatch):
     client.submit(PAY, payday(calendar="US"))
     for release in ("900.0000.000", "000.0001.000"):
         monkeypatch.setattr(calendars, "holidays_release", lambda release=release: release)
-        place.house.keep_house()
+        place.cluster.run_housekeeping()
         assert "@900.0000.000" in sql(place, "select zone_data from rota_job")[0]
 
 
@@ -120,10 +120,10 @@ def test_newer_zone_rules_reach_each_kind_of_schedule(place, client):
     jobs += [client.submit(PAY, payday(tz="Europe/Berlin", **end)) for end in ({}, {"end": LAST, "roll": "skip"})]
     sql(place, "update rota_job set zone_data = replace(zone_data, substr(zone_data, 1, 6), '2000a ')")
     close_without_sweep(place, LAST)  # which leaves the last schedule no tick
-    place.house.keep_house()
+    place.cluster.run_housekeeping()
     assert [day(place, job) for job in jobs] == [LAST, LAST, BEFORE, LAST]
     assert sum(mark.startswith("2000a") for mark in sql(place, "select zone_data from rota_job")) <= 1
-    assert not any(place.house.future(job.id)["paused"] for job in jobs)
+    assert not any(place.cluster.future(job.id)["paused"] for job in jobs)
 
 
 @on_servers
@@ -133,7 +133,7 @@ def test_a_sweep_skips_a_locked_schedule_and_the_next_one_finds_it(place, client
         client.pause(locked, connection=connection)
         assert client.set_calendar("factory", closed=[LAST]) == 1
     assert (day(place, locked), day(place, free)) == (LAST, BEFORE)
-    place.house.keep_house()
+    place.cluster.run_housekeeping()
     assert day(place, locked) == BEFORE
 
 
@@ -144,9 +144,9 @@ def test_a_submit_from_an_old_snapshot_is_swept(place, client):
         connection.execute(sa.text("select * from charge"))
         client.set_calendar("factory", closed=[LAST])
         job = client.submit(PAY, payday(), connection=connection)
-        place.house.keep_house()
+        place.cluster.run_housekeeping()
         connection.commit()
-    place.house.keep_house()
+    place.cluster.run_housekeeping()
     assert day(place, job) == BEFORE
 
 
@@ -156,7 +156,7 @@ def test_a_change_does_not_wait_for_an_open_submit(place, client):
         job = client.submit(PAY, payday(), connection=connection)
         assert client.set_calendar("factory", closed=[LAST]) == 0
         connection.commit()
-    place.house.keep_house()
+    place.cluster.run_housekeeping()
     assert day(place, job) == BEFORE
 
 

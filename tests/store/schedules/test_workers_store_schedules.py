@@ -5,10 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 from rota import App, Call, Client, cron, every
-from rota.sched.member.stats import Stats
+from rota.sched.node.stats import Stats
 from rota.sched.store import open_store
 from rota.sched.store.sql.store import SqlStore
-from rota.sched.store.values import NewMember
+from rota.sched.store.values import NewNode
 from rota.workers.hosted.reports import is_of_host
 from rota.workers.keep_schedules import ScheduleKeeper
 
@@ -32,13 +32,11 @@ class Deployment:
         return self.client.run(txn)
 
     async def start(self, *apps):
-        stats, member = Stats(), self.client.run(self.store.join(NewMember("worker", "host", 1, "99.0", 600.0)))
-        worker = SimpleNamespace(
-            id=member, stats=stats, keeper=ScheduleKeeper(self.store, self, apps, stats, is_of_host)
-        )
-        self.client.run(self.store.beat(member, stats.to_json(), None))
+        stats, node = Stats(), self.client.run(self.store.join(NewNode("worker", "host", 1, "99.0", 600.0)))
+        worker = SimpleNamespace(id=node, stats=stats, keeper=ScheduleKeeper(self.store, self, apps, stats, is_of_host))
+        self.client.run(self.store.beat(node, stats.to_json(), None))
         self.live.append(worker)
-        await worker.keeper.check(member)
+        await worker.keeper.check(node)
         return worker
 
     def stop(self, worker):

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, get_args
 
 import pytest
 from rota.sched.model.edits import Pause, Resume
-from rota.sched.store.conformance import House
+from rota.sched.store.conformance import Cluster
 from rota.sched.timing.policies import MISFIRE, Overlap
 from rota.sched.timing.schedule import Schedule
 
@@ -73,8 +73,8 @@ def ticks_of(kind: str) -> list[datetime]:
 @pytest.fixture
 def year(store_url):
     for clock in clock_of(store_url, START):
-        with closing(PostgresTestbed(clock.url)) as bed, closing(House(bed)) as house:
-            yield Year(clock, house)
+        with closing(PostgresTestbed(clock.url)) as testbed, closing(Cluster(testbed)) as cluster:
+            yield Year(clock, cluster)
 
 
 # The expected effects of the policies.
@@ -127,10 +127,10 @@ async def live(year: Year, jobs: Iterable[str]) -> None:
             await year.until(argument, up=False)
         else:
             for job in jobs:
-                year.house.change(job, Pause("test"))
+                year.cluster.change(job, Pause("test"))
             await year.until(argument)
             for job in jobs:
-                year.house.change(job, Resume("test"))
+                year.cluster.change(job, Resume("test"))
     await year.until(END - MINUTE)
 
 

@@ -44,12 +44,14 @@ def test_each_file_has_the_function_of_its_name_and_no_other(db):
 
 
 def test_an_edit_stops_members_and_fails_the_doctor_until_a_migrate_applies_it(store, db, edited):
-    with closing(store.link("test")) as link:
+    with closing(store.connection("test")) as connection:
         with pytest.raises(NotMigrated, match="SQL functions; run `rota migrate`"):
-            link.run(store.identity())
-        assert [(each.state, each.remedy) for each in link.run(store.checkup())] == [("failed", "run `rota migrate`")]
+            connection.run(store.identity())
+        assert [(each.state, each.remedy) for each in connection.run(store.checkup())] == [
+            ("failed", "run `rota migrate`")
+        ]
         assert store.migrate() == versions.LATEST
-        assert link.run(store.identity())
+        assert connection.run(store.identity())
     assert has_the_edit(db)
 
 
@@ -65,8 +67,8 @@ def test_a_migrate_keeps_the_rights_that_users_have_given_and_taken(store, db, e
 def test_the_functions_of_a_later_release_are_accepted_and_kept(store, db, edited):
     db.execute("update rota.migration set release = '10.0.1'")
     store.migrate()
-    with closing(store.link("test")) as link:
-        assert link.run(store.identity())
+    with closing(store.connection("test")) as connection:
+        assert connection.run(store.identity())
     assert not has_the_edit(db)
 
 

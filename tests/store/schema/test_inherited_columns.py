@@ -75,15 +75,15 @@ def test_the_types_of_rows_have_the_listed_columns():
         assert {*listed} <= {*COLUMNS[kind].split()} <= row.__annotations__.keys(), "add it to sched/store/views.py"
 
 
-def submitted(house, **fields):
+def submitted(cluster, **fields):
     """Submits a job with its own value in each text column. Returns its id and the values that the list of jobs shows.
 
     A schedule cannot have an order key, so test_order.py follows that column.
     """
     texts = {name: f"my-{name}" for name, kind in SUBMITTED.items() if kind == "text" and name != "order_key"}
-    job = house.job(**texts | {"submitter": None, "policy": TIED} | fields)
-    house.submit(job)
-    row = house.future(job.id)
+    job = cluster.job(**texts | {"submitter": None, "policy": TIED} | fields)
+    cluster.submit(job)
+    row = cluster.future(job.id)
     assert {name: row[name] for name in texts} == {name: getattr(job, name) for name in texts}
     return job.id, {name: row[name] for name in SUBMITTED}
 
@@ -95,31 +95,31 @@ def has(row, values):
 @on_every_store
 @pytest.mark.parametrize("origin", ["job", "tick", "trigger"])
 def test_a_run_keeps_the_columns_of_its_job_through_death_and_redrive(place, origin):
-    house = place.house
-    job_id, values = submitted(house, **{} if origin == "job" else {"when": every("1h", max_runs=1)})
+    cluster = place.cluster
+    job_id, values = submitted(cluster, **{} if origin == "job" else {"when": every("1h", max_runs=1)})
     if origin == "tick":
-        house.bed.pass_time(3601)
+        cluster.testbed.pass_time(3601)
     elif origin == "trigger":
-        house.change(job_id, Trigger("ann"))
-    scheduler, worker = house.join(), house.join("worker")
+        cluster.change(job_id, Trigger("ann"))
+    scheduler, worker = cluster.join(), cluster.join("worker")
     for end, kind in (("dead", "dead"), ("succeeded", "history")):
-        (dispatch,) = house.claim(scheduler)
-        assert has(*house.find("run"), values)
-        (begun,) = house.begin(worker, dispatch)
-        house.run(house.store.settle([End(begun.key, begun.fence, end)]))
-        assert has(*house.find(kind), values)
-        house.run(house.store.redrive(DeadFilter(keys=[begun.key]), Redrive("ann")))
+        (dispatch,) = cluster.claim(scheduler)
+        assert has(*cluster.find("run"), values)
+        (begun,) = cluster.begin(worker, dispatch)
+        cluster.run(cluster.store.settle([End(begun.key, begun.fence, end)]))
+        assert has(*cluster.find(kind), values)
+        cluster.run(cluster.store.redrive(DeadFilter(keys=[begun.key]), Redrive("ann")))
 
 
 @on_every_store
 def test_each_tie_of_a_job_has_its_own_column_and_shows_in_its_policy(place):
-    house, before = place.house, new_job_id()
+    cluster, before = place.cluster, new_job_id()
     tied = replace(TIED, after=before, needs="end")
-    house.submit(job := house.job(policy=tied))
-    house.change(job.id, Update("ann", parts={"timeout": 8}))
-    assert house.future(job.id)["policy"] == replace(tied, timeout=8).to_json()
-    with house.store.engine("test", 1).connect() as connection:
-        table = "rota.job" if isinstance(house.store, PostgresStore) else "rota_job"
+    cluster.submit(job := cluster.job(policy=tied))
+    cluster.change(job.id, Update("ann", parts={"timeout": 8}))
+    assert cluster.future(job.id)["policy"] == replace(tied, timeout=8).to_json()
+    with cluster.store.engine("test", 1).connect() as connection:
+        table = "rota.job" if isinstance(cluster.store, PostgresStore) else "rota_job"
         *ties, rest = connection.exec_driver_sql(
             f"select app, needs, predecessor, reported_death, policy from {table}"
         ).one()
@@ -130,12 +130,12 @@ def test_each_tie_of_a_job_has_its_own_column_and_shows_in_its_policy(place):
 
 @on_every_store
 def test_a_tick_that_never_runs_keeps_the_columns_of_its_job(place):
-    house = place.house
-    cancelled, values = submitted(house, when=after("1d"))
-    house.cancel(cancelled)
-    submitted(house, when=every("1h", misfire="skip"))
-    house.bed.pass_time(3 * 3600)
-    house.claim(house.join())
-    rows = house.find("history")
+    cluster = place.cluster
+    cancelled, values = submitted(cluster, when=after("1d"))
+    cluster.cancel(cancelled)
+    submitted(cluster, when=every("1h", misfire="skip"))
+    cluster.testbed.pass_time(3 * 3600)
+    cluster.claim(cluster.join())
+    rows = cluster.find("history")
     assert {row["outcome"] for row in rows} == {"cancelled", "skipped"}
     assert all(has(row, values) for row in rows)

@@ -1,4 +1,4 @@
-"""Upgrading from any older version gives the same schema as a new store, and does not block members."""
+"""Upgrading from any older version gives the same schema as a new store, and does not block nodes."""
 
 from __future__ import annotations
 
@@ -66,14 +66,14 @@ def test_old_jobs_say_what_they_wait_for(empty_store_url):
     assert found == [new for _, new in OLD_JOBS]
 
 
-def test_a_migration_waits_until_no_member_is_live(house, monkeypatch):
-    member = house.join()
-    house.store.migrate()  # it has nothing to do
+def test_a_migration_waits_until_no_node_is_live(cluster, monkeypatch):
+    node = cluster.join()
+    cluster.store.migrate()  # it has nothing to do
     monkeypatch.setattr(versions, "LATEST", "9999")
     with pytest.raises(Refused, match="these processes are live: scheduler "):
-        house.store.migrate()
-    house.run(house.store.leave(member))
-    assert house.store.migrate() == "9999"
+        cluster.store.migrate()
+    cluster.run(cluster.store.leave(node))
+    assert cluster.store.migrate() == "9999"
 
 
 def test_no_two_migrations_have_one_number():
@@ -83,10 +83,10 @@ def test_no_two_migrations_have_one_number():
 def test_a_release_accepts_the_next_series_and_refuses_the_one_after(store_url):
     following, later = (f"{versions.series(versions.LATEST) + step:02}01" for step in (1, 2))
     store = open_store(store_url)
-    with psycopg.connect(store_url, autocommit=True) as db, closing(store.link("test")) as link:
+    with psycopg.connect(store_url, autocommit=True) as db, closing(store.connection("test")) as connection:
         db.execute("update rota.migration set version_num = %s", [following])
         assert store.migrate() == following
-        assert link.run(store.checkup())[0].state == "ok"
+        assert connection.run(store.checkup())[0].state == "ok"
         db.execute("update rota.migration set version_num = %s", [later])
         with pytest.raises(NotMigrated, match="upgrade Rota on this host"):
             store.migrate()
@@ -106,12 +106,12 @@ def test_others_can_use_a_table_while_a_migration_waits_for_it(empty_store_url, 
     waiting = """
     select 1 from pg_locks l join pg_database d on d.oid = l.database where d.datname = current_database() and not granted
     """
-    with ThreadPoolExecutor() as pool, psycopg.connect(empty_store_url, autocommit=True) as member:
+    with ThreadPoolExecutor() as pool, psycopg.connect(empty_store_url, autocommit=True) as node:
         migration = pool.submit(open_store(empty_store_url).migrate)
         with closing(report):
-            assert process.wait_until(lambda: member.execute(waiting).fetchone(), BOUND, every=0.02)
-            member.execute(f"set lock_timeout = '{BOUND}s'")
-            member.execute("select from rota.history")
+            assert process.wait_until(lambda: node.execute(waiting).fetchone(), BOUND, every=0.02)
+            node.execute(f"set lock_timeout = '{BOUND}s'")
+            node.execute("select from rota.history")
         assert migration.result(BOUND) == versions.LATEST
 
 

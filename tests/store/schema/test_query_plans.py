@@ -56,9 +56,9 @@ KEY = """job_id::text, to_char(scheduled_for at time zone 'utc', 'YYYY-MM-DD"T"H
 class Plan:
     """The plan from EXPLAIN (ANALYZE, BUFFERS) for a transaction's first statement, or for `sql`. Rolls the transaction back."""
 
-    def __init__(self, house: Any, txn: Transaction[Any], sql: str | None = None) -> None:
-        assert txn.pinned, f"{txn.name} is a hot statement"
-        connection, steps = house.link.connection(), txn.steps()
+    def __init__(self, cluster: Any, txn: Transaction[Any], sql: str | None = None) -> None:
+        assert txn.use_indexes, f"{txn.name} is a hot statement"
+        connection, steps = cluster.connection.driver_connection(), txn.queries()
         connection.execute(Session(connection).begin(txn), prepare=False)
         query = next(steps)
         while sql not in {None, query.sql}:
@@ -88,36 +88,36 @@ class Plan:
 
 
 @pytest.fixture
-def keys(house) -> dict[str, list[tuple[RunKey, int]]]:
+def keys(cluster) -> dict[str, list[tuple[RunKey, int]]]:
     """Runs by state, with their dispatch numbers, in a store with 200,000 jobs, half of them due, and 20,000 runs."""
-    house.sql(JOBS, "mail", 100_000, 200_000)
-    house.sql(RUNS, 20_000)
-    house.sql("analyze rota.job, rota.run")
-    rows = house.sql(f"select state, {KEY}, dispatch from rota.run order by dispatch limit 400")
+    cluster.sql(JOBS, "mail", 100_000, 200_000)
+    cluster.sql(RUNS, 20_000)
+    cluster.sql("analyze rota.job, rota.run")
+    rows = cluster.sql(f"select state, {KEY}, dispatch from rota.run order by dispatch limit 400")
     return {
         state: [(RunKey(job, tick), number) for found, job, tick, number in rows if found == state]
         for state in ("waiting", "running")
     }
 
 
-def _plans_of_a_claim(house, member, closed=()):
+def _plans_of_a_claim(cluster, node, closed=()):
     """The plans of POLL and CLAIM."""
-    me = house.scheduling.scheduler(member)
+    me = cluster.scheduling.scheduler(node)
     for _ in range(2):  # the first poll finds the lanes
         me.polls.at = 0.0
-        poll = Plan(house, house.scheduling.claim(member, closed, 500), POLL)
-        house.run(house.scheduling.claim(member, closed, 0))
+        poll = Plan(cluster, cluster.scheduling.claim(node, closed, 500), POLL)
+        cluster.run(cluster.scheduling.claim(node, closed, 0))
     me.polls.at, me.polls.of_queue, me.polls.asleep, me.expected_at = math.inf, {}, not me.load.awake, 0.0
     me.due.sought = set(me.due.queues)
-    me.held.any_limit = house.sql("select exists (select from rota.limits)")[0][0]
-    return poll, Plan(house, house.scheduling.claim(member, closed, 500), claim_text(limits=me.held.any_limit))
+    me.held.any_limit = cluster.sql("select exists (select from rota.limits)")[0][0]
+    return poll, Plan(cluster, cluster.scheduling.claim(node, closed, 500), claim_text(limits=me.held.any_limit))
 
 
-def test_hot_statements_use_their_indexes_on_a_full_store(house, keys):
-    member = house.join()
-    store = house.store
-    house.sql("insert into rota.queue (name) values ('mail'), ('other')")
-    poll, claim = _plans_of_a_claim(house, member)
+def test_hot_statements_use_their_indexes_on_a_full_store(cluster, keys):
+    node = cluster.join()
+    store = cluster.store
+    cluster.sql("insert into rota.queue (name) values ('mail'), ('other')")
+    poll, claim = _plans_of_a_claim(cluster, node)
     assert (poll.indexes("job"), poll.indexes("run")) == (
         {"job_due", "job_schedule", "job_waiting"},
         {"run_ready", "run_held", "run_pkey"},
@@ -125,13 +125,13 @@ def test_hot_statements_use_their_indexes_on_a_full_store(house, keys):
     assert "job_due" in claim.indexes("job")
     assert claim.rows_discarded("job") == 0
     assert claim.buffers < 20_000  # 500 rows move between two tables; reading the whole backlog would take far more
-    _, idle = _plans_of_a_claim(house, member, closed=["mail"])
+    _, idle = _plans_of_a_claim(cluster, node, closed=["mail"])
     assert idle.buffers < 64 * 6  # one index lookup for each lane
 
-    begin = Plan(house, store.begin(member, [(key, n) for key, n in keys["waiting"]]))
+    begin = Plan(cluster, store.begin(node, [(key, n) for key, n in keys["waiting"]]))
     ends = [End(key, n, "succeeded") for key, n in keys["running"]]
-    finish = Plan(house, store.settle(ends))
-    back = Plan(house, store.settle([End(key, n, "retry", seconds=5.0) for key, n in keys["running"]]))
+    finish = Plan(cluster, store.settle(ends))
+    back = Plan(cluster, store.settle([End(key, n, "retry", seconds=5.0) for key, n in keys["running"]]))
     for plan in (begin, finish, back):
         assert plan.indexes("run") == {"run_pkey"}
         assert plan.rows_discarded("run") == 0
@@ -141,9 +141,9 @@ def test_hot_statements_use_their_indexes_on_a_full_store(house, keys):
         "queues": array(["mail"] * PARTITIONS),
         "lows": array(["-infinity"] * PARTITIONS),
     }
-    ready = Plan(house, _alone(READY, {"member": member, "limit": 50, "per_lane": 50, **lanes}))
+    ready = Plan(cluster, _alone(READY, {"node": node, "limit": 50, "per_lane": 50, **lanes}))
     assert "run_ready" in ready.indexes("run")
-    zones = Plan(house, clock_changes.recompute(clock_changes.OUTDATED, ""))
+    zones = Plan(cluster, clock_changes.recompute(clock_changes.OUTDATED, ""))
     assert zones.indexes("job") == {"job_zone_data"}
     assert zones.buffers < 10
 
@@ -152,36 +152,36 @@ def test_hot_statements_use_their_indexes_on_a_full_store(house, keys):
 
 
 @pytest.mark.tier("long")
-def test_a_poll_of_many_queues_reads_the_lanes_only_of_those_with_rows(house, keys):
-    member = house.join()
-    house.sql("insert into rota.queue (name) select 'mail' union select 'q' || n from generate_series(1, 50) n")
-    house.sql("update rota.run set queue = 'q7' where ready_at is not null")
-    house.sql(JOBS, "q9", 3600, 1)
-    poll, _ = _plans_of_a_claim(house, member)
-    house.scheduling.scheduler(member).polls.at = 0.0
-    probe = Plan(house, house.scheduling.claim(member, (), 500), PROBE)
+def test_a_poll_of_many_queues_reads_the_lanes_only_of_those_with_rows(cluster, keys):
+    node = cluster.join()
+    cluster.sql("insert into rota.queue (name) select 'mail' union select 'q' || n from generate_series(1, 50) n")
+    cluster.sql("update rota.run set queue = 'q7' where ready_at is not null")
+    cluster.sql(JOBS, "q9", 3600, 1)
+    poll, _ = _plans_of_a_claim(cluster, node)
+    cluster.scheduling.scheduler(node).polls.at = 0.0
+    probe = Plan(cluster, cluster.scheduling.claim(node, (), 500), PROBE)
     assert (probe.indexes("job"), probe.indexes("run")) == ({"job_due"}, {"run_ready"})
     assert probe.rows_discarded("job") + probe.rows_discarded("run") == 0
     assert max(node["Actual Loops"] for node in poll.nodes()) == 2 * PARTITIONS
 
 
-def test_a_poll_reads_no_jobs_and_runs_that_are_due_much_later(house):
-    member = house.join()
-    house.sql("insert into rota.queue (name) values ('mail')")
-    house.sql(JOBS, "mail", 100_000, 5_000)
-    house.sql(RUNS, 1_000)
-    house.sql("update rota.run set ready_at = now() + interval '1 day' where state = 'waiting'")
-    house.sql("analyze rota.job, rota.run")
-    poll, _ = _plans_of_a_claim(house, member)
+def test_a_poll_reads_no_jobs_and_runs_that_are_due_much_later(cluster):
+    node = cluster.join()
+    cluster.sql("insert into rota.queue (name) values ('mail')")
+    cluster.sql(JOBS, "mail", 100_000, 5_000)
+    cluster.sql(RUNS, 1_000)
+    cluster.sql("update rota.run set ready_at = now() + interval '1 day' where state = 'waiting'")
+    cluster.sql("analyze rota.job, rota.run")
+    poll, _ = _plans_of_a_claim(cluster, node)
     read = {n["Index Name"]: n["Actual Rows"] for n in poll.nodes() if "Index Name" in n}
     assert (read["job_due"], read["run_ready"]) == (0, 0)
 
 
-def test_the_search_for_unused_queues_reads_no_jobs_of_other_queues(house):
-    house.sql("insert into rota.queue (name) values ('mail'), ('unused')")
-    house.sql(JOBS, "mail", 100_000, 20_000)
-    house.sql("analyze rota.job")
-    plan = Plan(house, _alone(housekeeping.UNUSED))
+def test_the_search_for_unused_queues_reads_no_jobs_of_other_queues(cluster):
+    cluster.sql("insert into rota.queue (name) values ('mail'), ('unused')")
+    cluster.sql(JOBS, "mail", 100_000, 20_000)
+    cluster.sql("analyze rota.job")
+    plan = Plan(cluster, _alone(housekeeping.UNUSED))
     assert "job" not in plan.scanned_whole()
     assert plan.buffers < 5 * PARTITIONS  # one index lookup for each lane
 
@@ -197,74 +197,76 @@ def test_the_search_for_unused_queues_reads_no_jobs_of_other_queues(house):
         "paused = true",
     ],
 )
-def test_a_job_in_any_index_keeps_its_queue(house, state):
-    house.sql("insert into rota.queue (name) values ('mail'), ('unused')")
-    house.sql(JOBS, "mail", 100_000, 1)
-    house.sql(f"update rota.job set {state}")
-    assert {name for (name,) in house.sql(housekeeping.UNUSED)} & {"mail", "unused"} == {"unused"}
+def test_a_job_in_any_index_keeps_its_queue(cluster, state):
+    cluster.sql("insert into rota.queue (name) values ('mail'), ('unused')")
+    cluster.sql(JOBS, "mail", 100_000, 1)
+    cluster.sql(f"update rota.job set {state}")
+    assert {name for (name,) in cluster.sql(housekeeping.UNUSED)} & {"mail", "unused"} == {"unused"}
 
 
-def test_statistics_of_an_empty_store_cause_no_full_scans(house):
-    house.sql("insert into rota.queue (name) values ('mail')")
-    house.sql("analyze rota.job, rota.run")
-    member, key = house.join(), RunKey(new_job_id(), "2026-01-01T00:00:00.000000Z")
-    store = house.store
+def test_statistics_of_an_empty_store_cause_no_full_scans(cluster):
+    cluster.sql("insert into rota.queue (name) values ('mail')")
+    cluster.sql("analyze rota.job, rota.run")
+    node, key = cluster.join(), RunKey(new_job_id(), "2026-01-01T00:00:00.000000Z")
+    store = cluster.store
     plans = {
-        **dict(zip(("poll", "claim"), _plans_of_a_claim(house, member), strict=True)),
-        "begin": Plan(house, store.begin(member, [(key, 1)])),
-        "finish": Plan(house, store.settle([End(key, 1, "succeeded")])),
-        "give_back": Plan(house, store.settle([End(key, 1, "release")])),
+        **dict(zip(("poll", "claim"), _plans_of_a_claim(cluster, node), strict=True)),
+        "begin": Plan(cluster, store.begin(node, [(key, 1)])),
+        "finish": Plan(cluster, store.settle([End(key, 1, "succeeded")])),
+        "give_back": Plan(cluster, store.settle([End(key, 1, "release")])),
     }
     assert {name for name, plan in plans.items() if plan.scanned_whole() & {"job", "run"}} == set()
 
 
-def test_outdated_statistics_do_not_slow_down_batches(house):
+def test_outdated_statistics_do_not_slow_down_batches(cluster):
     """After a redrive of very many runs, for example, the planner may still expect a single run."""
-    member, store = house.join(), house.store
-    house.sql(RUNS, 2_000)
-    house.sql("delete from rota.run where dispatch > 1")
-    house.sql("analyze rota.run")
-    house.sql(RUNS, 20_000)
-    rows = house.sql(f"select {KEY}, dispatch, state from rota.run where dispatch > 1 limit 200")
+    node, store = cluster.join(), cluster.store
+    cluster.sql(RUNS, 2_000)
+    cluster.sql("delete from rota.run where dispatch > 1")
+    cluster.sql("analyze rota.run")
+    cluster.sql(RUNS, 20_000)
+    rows = cluster.sql(f"select {KEY}, dispatch, state from rota.run where dispatch > 1 limit 200")
     waiting = [(RunKey(job, tick), number) for job, tick, number, state in rows if state == "waiting"]
     running = [(RunKey(job, tick), number) for job, tick, number, state in rows if state == "running"]
     for txn in (
-        store.begin(member, waiting),
+        store.begin(node, waiting),
         store.settle([End(key, n, "succeeded") for key, n in running]),
         store.settle([End(key, n, "retry", seconds=5.0) for key, n in running]),
     ):
-        plan = Plan(house, txn)
+        plan = Plan(cluster, txn)
         read = sum(n["Actual Rows"] * n["Actual Loops"] for n in plan.nodes() if n.get("Relation Name") == "run")
         assert read <= 3 * len(rows), txn.name
 
 
-def test_the_number_of_runs_of_one_job_does_not_slow_down_their_begin(house):
+def test_the_number_of_runs_of_one_job_does_not_slow_down_their_begin(cluster):
     """A backfill gives one job thousands of runs."""
     runs = RUNS.replace("gen_random_uuid()", f"'{new_job_id()}'::uuid")
-    house.sql(runs.replace("date_trunc('hour', now())", "now() + n * interval '1 s'"), 10_000)
-    rows = house.sql(f"select {KEY}, dispatch from rota.run where state = 'waiting' order by dispatch limit 100")
-    plan = Plan(house, house.store.begin(house.join(), [(RunKey(job, tick), number) for job, tick, number in rows]))
+    cluster.sql(runs.replace("date_trunc('hour', now())", "now() + n * interval '1 s'"), 10_000)
+    rows = cluster.sql(f"select {KEY}, dispatch from rota.run where state = 'waiting' order by dispatch limit 100")
+    plan = Plan(
+        cluster, cluster.store.begin(cluster.join(), [(RunKey(job, tick), number) for job, tick, number in rows])
+    )
     assert plan.buffers < 20 * len(rows)
 
 
-def test_a_new_store_claims_as_fast_as_an_old_one(house):
+def test_a_new_store_claims_as_fast_as_an_old_one(cluster):
     """The statistics are from a time when the store was nearly empty. Without SAME_JOB (sched/store/postgres/fragments/conditions.py), each claim
     compared each of its jobs with all stored ones.
     """
-    member = house.join()
-    house.sql(JOBS, "mail", 0, 300)
-    house.sql("delete from rota.job")
-    house.sql("analyze rota.job")
-    house.sql(JOBS, "mail", 0, 20_000)
-    house.sql("insert into rota.queue (name) values ('mail')")
-    _, plan = _plans_of_a_claim(house, member)
+    node = cluster.join()
+    cluster.sql(JOBS, "mail", 0, 300)
+    cluster.sql("delete from rota.job")
+    cluster.sql("analyze rota.job")
+    cluster.sql(JOBS, "mail", 0, 20_000)
+    cluster.sql("insert into rota.queue (name) values ('mail')")
+    _, plan = _plans_of_a_claim(cluster, node)
     read = sum(n["Actual Rows"] * n["Actual Loops"] for n in plan.nodes() if n.get("Relation Name") == "job")
     assert 500 <= read <= 3 * 500 + PARTITIONS
 
 
-def test_no_index_covers_columns_that_every_attempt_changes(house):
+def test_no_index_covers_columns_that_every_attempt_changes(cluster):
     """So begin, retry and changes of `errors` are heap-only updates. `ready_at` is null for nearly all runs."""
-    rows = house.sql(
+    rows = cluster.sql(
         """select a.attname, pg_get_expr(i.indpred, i.indrelid) from pg_index i
         join pg_attribute a on a.attrelid = i.indrelid and a.attnum = any(i.indkey) where i.indrelid = 'rota.run'::regclass"""
     )
@@ -277,33 +279,31 @@ def test_no_index_covers_columns_that_every_attempt_changes(house):
 
 
 @pytest.mark.tier("long")
-def test_the_backlog_of_a_capped_queue_does_not_slow_down_other_queues(house):
-    member = house.join()
-    house.sql("insert into rota.queue (name) values ('mail'), ('capped')")
-    house.sql(JOBS, "mail", 0, 100)
-    house.sql("analyze rota.job")
-    _, alone = _plans_of_a_claim(house, member, closed=["capped"])
-    house.sql(JOBS, "capped", 0, 200_000)
-    house.sql("analyze rota.job")
-    _, loaded = _plans_of_a_claim(house, member, closed=["capped"])
+def test_the_backlog_of_a_capped_queue_does_not_slow_down_other_queues(cluster):
+    node = cluster.join()
+    cluster.sql("insert into rota.queue (name) values ('mail'), ('capped')")
+    cluster.sql(JOBS, "mail", 0, 100)
+    cluster.sql("analyze rota.job")
+    _, alone = _plans_of_a_claim(cluster, node, closed=["capped"])
+    cluster.sql(JOBS, "capped", 0, 200_000)
+    cluster.sql("analyze rota.job")
+    _, loaded = _plans_of_a_claim(cluster, node, closed=["capped"])
     assert loaded.indexes("job") == alone.indexes("job")
     assert loaded.buffers < 3 * alone.buffers, f"{loaded.buffers} buffers with the backlog, {alone.buffers} without"
 
 
-def test_the_number_of_held_runs_does_not_slow_down_the_next_start(house):
-    member = house.join()
-    house.run(house.store.limits(SetLimit("queue:mail", running=1)))
+def test_the_number_of_held_runs_does_not_slow_down_the_next_start(cluster):
+    node = cluster.join()
+    cluster.run(cluster.store.limits(SetLimit("queue:mail", running=1)))
     gates = '["mail", ["queue:mail", ""]]'
 
     def costs(first, last):
-        house.sql(HOLD, gates, first, last)
-        house.sql("analyze rota.run")
-        lanes = Plan(house, _alone(admission.GROUPS, {"most": 500, "after": ""}))
+        cluster.sql(HOLD, gates, first, last)
+        cluster.sql("analyze rota.run")
+        lanes = Plan(cluster, _alone(admission.GROUPS, {"most": 500, "after": ""}))
         admit = Plan(
-            house,
-            _alone(
-                admission.ADMIT, {"member": member, "groups": [gates], "numbers": [10], "priorities": [0], "paced": []}
-            ),
+            cluster,
+            _alone(admission.ADMIT, {"node": node, "groups": [gates], "numbers": [10], "priorities": [0], "paced": []}),
         )
         assert admit.root["Actual Rows"] == 10
         for plan in (lanes, admit):
@@ -315,15 +315,17 @@ def test_the_number_of_held_runs_does_not_slow_down_the_next_start(house):
 
 
 @pytest.mark.parametrize("analyzed", [False, True])
-def test_the_statements_for_urgent_jobs_read_few_rows_of_a_flood(house, analyzed):
+def test_the_statements_for_urgent_jobs_read_few_rows_of_a_flood(cluster, analyzed):
     gates = '["mail", ["queue:mail", ""]]'
-    house.sql("insert into rota.queue (name) values ('mail')")
-    house.sql(JOBS.replace("args,", "args, policy,").replace("1}',", """1}', '{"priority": 5}',"""), "mail", 0, 10_000)
-    house.sql(RUNS, 1_000)
-    house.sql(HOLD, gates, 1, 10_000)
-    house.sql("""update rota.run set policy = '{"priority": 5}'""")
-    house.sql("vacuum analyze rota.job, rota.run" if analyzed else "vacuum rota.job, rota.run")
-    lanes = {"member": house.join(), "limit": 2, "roomy": [], **urgent.lane_arrays({UrgentLane("mail", 5): 2})}
+    cluster.sql("insert into rota.queue (name) values ('mail')")
+    cluster.sql(
+        JOBS.replace("args,", "args, policy,").replace("1}',", """1}', '{"priority": 5}',"""), "mail", 0, 10_000
+    )
+    cluster.sql(RUNS, 1_000)
+    cluster.sql(HOLD, gates, 1, 10_000)
+    cluster.sql("""update rota.run set policy = '{"priority": 5}'""")
+    cluster.sql("vacuum analyze rota.job, rota.run" if analyzed else "vacuum rota.job, rota.run")
+    lanes = {"node": cluster.join(), "limit": 2, "roomy": [], **urgent.lane_arrays({UrgentLane("mail", 5): 2})}
     asked = {"queue": "mail", "tick": None, "handlers": ["send"], "most": 2, "above": 0}
     statements = {
         urgent.DUE_LANES: {},
@@ -336,22 +338,22 @@ def test_the_statements_for_urgent_jobs_read_few_rows_of_a_flood(house, analyzed
         admission.GROUPS_IN: {"gates": [gates], "most": 2},
     }
     for sql, params in statements.items():
-        plan = Plan(house, _alone(sql, params))
+        plan = Plan(cluster, _alone(sql, params))
         read = sum(node["Actual Rows"] * node["Actual Loops"] for node in plan.nodes() if "Index Name" in node)
         assert not plan.scanned_whole() & {"job", "run"}, sql
         assert read + plan.rows_discarded("job") + plan.rows_discarded("run") < 50, sql
 
 
 @pytest.mark.parametrize("left", [0, 1])
-def test_statistics_without_held_runs_do_not_slow_down_their_start(house, left):
+def test_statistics_without_held_runs_do_not_slow_down_their_start(cluster, left):
     """With any other index, the lookup of each group would read all held runs."""
     groups = [f'["mail", ["customers", "{n}"]]' for n in range(10)]
-    house.sql(RUNS, 300)
-    house.sql("delete from rota.run where dispatch > %s", left)
-    house.sql("analyze rota.run")
+    cluster.sql(RUNS, 300)
+    cluster.sql("delete from rota.run where dispatch > %s", left)
+    cluster.sql("analyze rota.run")
     for each in groups:
-        house.sql(HOLD, each, 1, 50)
-    take = {"member": house.join(), "groups": groups, "numbers": [1] * len(groups), "paced": []}
+        cluster.sql(HOLD, each, 1, 50)
+    take = {"node": cluster.join(), "groups": groups, "numbers": [1] * len(groups), "paced": []}
     take["priorities"] = [0] * len(groups)
     statements = {
         admission.GROUPS: {"most": 2},
@@ -364,7 +366,7 @@ def test_statistics_without_held_runs_do_not_slow_down_their_start(house, left):
         limits.OUTDATED: take,
     }
     for sql, params in statements.items():
-        assert Plan(house, _alone(sql, params)).indexes("run") - {"run_pkey"} == {"run_held"}, sql
+        assert Plan(cluster, _alone(sql, params)).indexes("run") - {"run_pkey"} == {"run_held"}, sql
 
 
 PLACES = "insert into rota.order_place select gen_random_uuid(), n %% 10, n, false from generate_series(1, %s) n"
@@ -374,83 +376,83 @@ from generate_series(1, %s)
 """
 
 
-def _fill_after_analyze(house, table, insert):
+def _fill_after_analyze(cluster, table, insert):
     """Gives a table 2,000 rows, and the statistics of an empty one."""
-    house.sql(insert, 300)
-    house.sql(f"delete from rota.{table}")
-    house.sql(f"analyze rota.{table}")
-    house.sql(insert, 2_000)
+    cluster.sql(insert, 300)
+    cluster.sql(f"delete from rota.{table}")
+    cluster.sql(f"analyze rota.{table}")
+    cluster.sql(insert, 2_000)
 
 
-def test_statistics_without_order_keys_do_not_slow_down_the_end_of_a_job(house, store_url):
-    _fill_after_analyze(house, "order_place", PLACES)
+def test_statistics_without_order_keys_do_not_slow_down_the_end_of_a_job(cluster, store_url):
+    _fill_after_analyze(cluster, "order_place", PLACES)
     with psycopg.connect(store_url, options="-c plan_cache_mode=force_generic_plan") as connection:
         left = connection.execute(
-            "select rota.leave_line(%s, false)", house.sql("select job_id from rota.order_place")[0]
+            "select rota.leave_line(%s, false)", cluster.sql("select job_id from rota.order_place")[0]
         )
         scans = connection.execute("select pg_stat_get_xact_numscans('rota.order_place_line'::regclass)")
         assert (left.fetchone(), scans.fetchone()) == ((True,), (0,))
-    house.sql("insert into rota.order_line values ('3', 0)")
-    first = Plan(house, _alone(order.FIRST_JOBS, [["3"]]))
+    cluster.sql("insert into rota.order_line values ('3', 0)")
+    first = Plan(cluster, _alone(order.FIRST_JOBS, [["3"]]))
     assert [n["Actual Rows"] for n in first.nodes() if n.get("Relation Name") == "order_place"] == [1]
 
 
-def test_statistics_without_batches_do_not_slow_down_the_search_for_waiters(house):
-    _fill_after_analyze(house, "need", EDGES)
+def test_statistics_without_batches_do_not_slow_down_the_search_for_waiters(cluster):
+    _fill_after_analyze(cluster, "need", EDGES)
     for sql in (needs.EDGES_TO, needs.WAITING_FOR):
-        assert Plan(house, _alone(sql, {"ids": array([new_job_id()])})).indexes("need") == {"need_member"}
+        assert Plan(cluster, _alone(sql, {"ids": array([new_job_id()])})).indexes("need") == {"need_member"}
 
 
-def test_outdated_statistics_do_not_stall_sweeps(house):
+def test_outdated_statistics_do_not_stall_sweeps(cluster):
     """Sweeps share a connection with claims, so a slow sweep stops all claims. With statistics that showed a single run, one
     statement read all runs for each run of its batch, and took half a minute. Without SAME_RUN and a materialized `x` in `_locked`
     (sched/store/postgres/upkeep/sweep.py), this test exceeds the time limit of statements.
     """
-    member, worker, store = house.join(), house.join("worker"), house.store
-    house.sql(RUNS, 2_000)
-    house.sql("delete from rota.run where dispatch > 1")
-    house.sql("analyze rota.run")
+    node, worker, store = cluster.join(), cluster.join("worker"), cluster.store
+    cluster.sql(RUNS, 2_000)
+    cluster.sql("delete from rota.run where dispatch > 1")
+    cluster.sql("analyze rota.run")
     key = RunKey(new_job_id(), "2026-01-01T00:00:00.000000Z")
 
     def duties():
-        house.scan_all_runs()
-        house.run(store.begin(worker, [(key, 1)], [], 60))
-        house.run(store.redispatch([(key, 1)]))
-        return house.run(store.sweep(60, ["mail"], 3600))
+        cluster.scan_all_runs()
+        cluster.run(store.begin(worker, [(key, 1)], [], 60))
+        cluster.run(store.redispatch([(key, 1)]))
+        return cluster.run(store.sweep(60, ["mail"], 3600))
 
     for _ in range(12):
         duties()
-    house.sql("delete from rota.run")
-    house.sql(RUNS, 20_000)
-    house.sql("update rota.run set scheduler = %s, owner = owner - owner + %s, ready_at = null", member, member)
-    house.run(store.leave(member))
+    cluster.sql("delete from rota.run")
+    cluster.sql(RUNS, 20_000)
+    cluster.sql("update rota.run set scheduler = %s, owner = owner - owner + %s, ready_at = null", node, node)
+    cluster.run(store.leave(node))
     done = duties()
     assert done.requeued + done.adopted == sweeping.PORTION
 
 
 @pytest.mark.tier("long")
-def test_claims_skip_dead_rows_that_an_old_snapshot_keeps(house, store_url, monkeypatch):
+def test_claims_skip_dead_rows_that_an_old_snapshot_keeps(cluster, store_url, monkeypatch):
     """Without the low watermarks in POLL, CLAIM and READY (sched/store/postgres/runs/claim.py) each one reads all dead rows."""
     monkeypatch.setattr(pacing, "DEEP", timedelta(seconds=0))
     monkeypatch.setattr(pacing.Polls, "note_writers", lambda *_: None)  # other tests have transactions on this server
-    member = house.join()
-    house.sql("insert into rota.queue (name) values ('mail')")
+    node = cluster.join()
+    cluster.sql("insert into rota.queue (name) values ('mail')")
 
     def store_jobs(number, later="0"):
         due = "clock_timestamp() + %s::interval as due"
-        house.sql(JOBS.replace("now() - make_interval(secs => n - %s) as due", due), "mail", later, number)
+        cluster.sql(JOBS.replace("now() - make_interval(secs => n - %s) as due", due), "mail", later, number)
 
     def costs():
         for _ in range(2):
-            house.sql("update rota.run set ready_at = clock_timestamp()")  # as after a redrive
-            house.bed.wake()
-            while house.run(house.scheduling.claim(member, (), 5000)).dispatches:
+            cluster.sql("update rota.run set ready_at = clock_timestamp()")  # as after a redrive
+            cluster.testbed.wake()
+            while cluster.run(cluster.scheduling.claim(node, (), 5000)).dispatches:
                 pass
-            house.bed.sql("select pg_sleep(2.5)")  # longer than TRAIL
-        plans = _plans_of_a_claim(house, member)
-        me = house.scheduling.scheduler(member)
+            cluster.testbed.sql("select pg_sleep(2.5)")  # longer than TRAIL
+        plans = _plans_of_a_claim(cluster, node)
+        me = cluster.scheduling.scheduler(node)
         me.ready.sought = set(me.ready.queues)
-        return [plan.buffers for plan in (*plans, Plan(house, house.scheduling.claim(member, (), 500), READY))]
+        return [plan.buffers for plan in (*plans, Plan(cluster, cluster.scheduling.claim(node, (), 500), READY))]
 
     with psycopg.connect(store_url) as old:
         old.execute("set transaction isolation level repeatable read")
@@ -460,7 +462,7 @@ def test_claims_skip_dead_rows_that_an_old_snapshot_keeps(house, store_url, monk
         before = costs()
         store_jobs(20_000)
         after = costs()
-        assert house.sql("select count(*)::int from rota.job") == [(2_000,)]
+        assert cluster.sql("select count(*)::int from rota.job") == [(2_000,)]
         # A deeper index and late cleaning cost up to twice as much; reading all dead rows costs ten times as much or more.
         assert all(a <= 3 * b + PARTITIONS for a, b in zip(after, before, strict=True)), (before, after)
 
@@ -479,17 +481,17 @@ select coalesce(low, '-infinity') < (select min(claimed_at) from rota.run) from 
 """
 
 
-@transaction(pinned=True)
+@transaction(use_indexes=True)
 def _alone(sql: str, params: Any = None) -> Any:
     yield Query(sql, params)
 
 
-def test_sweeps_and_status_skip_dead_rows_that_an_old_snapshot_keeps(house, store_url):
+def test_sweeps_and_status_skip_dead_rows_that_an_old_snapshot_keeps(cluster, store_url):
     """While the snapshot is open, deleted rows cannot be vacuumed. Without ALIVE (sched/store/postgres/fragments/conditions.py), or if TURN
     (sweep.py) did not move its low watermark, these statements would read them all.
     """
-    scheduler, worker = house.join(), house.join("worker")
-    house.sql("insert into rota.queue (name) values ('mail') on conflict do nothing")
+    scheduler, worker = cluster.join(), cluster.join("worker")
+    cluster.sql("insert into rota.queue (name) values ('mail') on conflict do nothing")
 
     def lives(n: int, ago: str) -> None:
         params = {"scheduler": scheduler, "worker": worker, "n": n, "ago": ago}
@@ -497,27 +499,27 @@ def test_sweeps_and_status_skip_dead_rows_that_an_old_snapshot_keeps(house, stor
             connection.execute(LIVING, params)
 
     def rounds() -> None:
-        house.scan_all_runs()
-        house.sweep()
-        assert house.sql(BEHIND) == [(False,)]
+        cluster.scan_all_runs()
+        cluster.sweep()
+        assert cluster.sql(BEHIND) == [(False,)]
 
     def costs() -> dict[str, int]:
-        rows = house.sql(f"select {KEY} from rota.run where state = 'running' order by dispatch limit 50")
+        rows = cluster.sql(f"select {KEY} from rota.run where state = 'running' order by dispatch limit 50")
         held = {"ids": array(row[0] for row in rows), "ticks": array(row[1] for row in rows)}
         lanes = {"parts": array(range(PARTITIONS)), "queues": array(["mail"] * PARTITIONS)}
-        seen = {**lanes, "lows": array([house.sql("select clock_timestamp()")[0][0].isoformat()] * PARTITIONS)}
+        seen = {**lanes, "lows": array([cluster.sql("select clock_timestamp()")[0][0].isoformat()] * PARTITIONS)}
         txns = {
-            "sweep": house.store.sweep(60, [], 0),
+            "sweep": cluster.store.sweep(60, [], 0),
             "lost": _alone(sweeping.LOST, {"empty": [], "after": 3600}),
-            "owned": _alone(begin_and_end.OWNED, {"member": worker, **held}),
+            "owned": _alone(begin_and_end.OWNED, {"node": worker, **held}),
             "runs": _alone(lists.STATUS_RUNS),
             "oldest": _alone(lists.STATUS_OLDEST, seen),
             "due": _alone(lists.STATUS_DUE, {**seen, "each": 10_001}),
             "scheduled": _alone(lists.STATUS_SCHEDULED, {**seen, "each": 10_001}),
         }
-        return {name: Plan(house, txn).buffers for name, txn in txns.items()}
+        return {name: Plan(cluster, txn).buffers for name, txn in txns.items()}
 
-    house.sql("analyze rota.run")
+    cluster.sql("analyze rota.run")
     lives(400, "20 min")
     rounds()
     before = costs()
@@ -525,25 +527,25 @@ def test_sweeps_and_status_skip_dead_rows_that_an_old_snapshot_keeps(house, stor
         old.execute("set transaction isolation level repeatable read")
         old.execute("select count(*) from rota.run")
         lives(50_000, "15 min")
-        house.sql(JOBS, "mail", 0, 50_000)
-        house.sql("delete from rota.run")
-        house.sql("delete from rota.job")
+        cluster.sql(JOBS, "mail", 0, 50_000)
+        cluster.sql("delete from rota.run")
+        cluster.sql("delete from rota.job")
         lives(400, "10 min")
         rounds()
         after = costs()
     deeper = PARTITIONS  # one more index level costs one more buffer for each lane
     assert {name: (n, before[name]) for name, n in after.items() if n > 1.3 * before[name] + deeper} == {}
-    assert house.run(house.store.status()).runs == {"waiting": 200, "running": 200, "retrying": 0, "held": 0}
+    assert cluster.run(cluster.store.status()).runs == {"waiting": 200, "running": 200, "retrying": 0, "held": 0}
 
 
 @pytest.mark.tier("core")
-def test_the_low_watermark_stays_below_claims_that_commit_late(house, store_url):
+def test_the_low_watermark_stays_below_claims_that_commit_late(cluster, store_url):
     """Its runs are dated from its start. Without `5 min` in TURN (sched/store/postgres/upkeep/sweep.py) sweeps and status miss them."""
-    scheduler = house.join()
+    scheduler = cluster.join()
     with psycopg.connect(store_url) as late:
         params = {"scheduler": scheduler, "worker": None, "n": 2, "ago": "4 min"}
         late.execute(LIVING.replace("n %% 2 = 1", "false"), params)
-        house.scan_all_runs()
-        house.sweep()
+        cluster.scan_all_runs()
+        cluster.sweep()
         late.commit()
-    assert house.run(house.store.status()).runs["waiting"] == 2
+    assert cluster.run(cluster.store.status()).runs["waiting"] == 2

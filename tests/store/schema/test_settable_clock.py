@@ -8,10 +8,10 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from rota.sched.member.heartbeat import Heartbeat, join
-from rota.sched.member.stats import Stats
+from rota.sched.node.heartbeat import Heartbeat, join
+from rota.sched.node.stats import Stats
 from rota.sched.store import open_store
-from rota.sched.store.conformance import House
+from rota.sched.store.conformance import Cluster
 from rota.sched.timing.schedule import Once
 
 from tests.clock import clock_of
@@ -27,17 +27,17 @@ def clock(store_url):
 
 
 def test_all_stored_times_come_from_the_test_clock(clock):
-    with closing(PostgresTestbed(clock.url)) as bed, closing(House(bed)) as house:
-        scheduler, worker, dispatch, begun = house.started()
-        house.run(house.store.beat(worker, {}))
-        house.submit(house.job(when=Once(after=60)))
-        assert house.claim(scheduler) == []
+    with closing(PostgresTestbed(clock.url)) as testbed, closing(Cluster(testbed)) as cluster:
+        scheduler, worker, dispatch, begun = cluster.started()
+        cluster.run(cluster.store.beat(worker, {}))
+        cluster.submit(cluster.job(when=Once(after=60)))
+        assert cluster.claim(scheduler) == []
         clock.step(timedelta(seconds=61))
-        (late,) = house.claim(scheduler)
+        (late,) = cluster.claim(scheduler)
         assert late.scheduled_for == "2031-05-05T00:01:00.000000Z"
-        house.cancel(late.job_id)
-        assert house.shown(late.job_id).history[0]["ended_at"] == "2031-05-05T00:01:01.000000Z"
-        house.keep_house()
+        cluster.cancel(late.job_id)
+        assert cluster.shown(late.job_id).history[0]["ended_at"] == "2031-05-05T00:01:01.000000Z"
+        cluster.run_housekeeping()
         found = 0
         times = """select table_name, column_name from information_schema.columns
           where table_schema = 'rota' and data_type = 'timestamp with time zone'"""
@@ -53,14 +53,14 @@ def test_all_stored_times_come_from_the_test_clock(clock):
         assert dispatch.job_id == begun.key.job_id
 
 
-async def test_a_member_logs_a_jump_of_the_stores_clock(clock, caplog):
+async def test_a_node_logs_a_jump_of_the_stores_clock(clock, caplog):
     clock.run()
     store = open_store(clock.url)
-    link = store.async_link("test")
-    member, trust = await join(store, link, "worker", 60)
-    await link.close()
-    heart = Heartbeat(store, member, trust, Stats(), beat=1, figures=lambda: ({}, None))
-    with closing(heart._link):
+    connection = store.async_connection("test")
+    node, lease = await join(store, connection, "worker", 60)
+    await connection.close()
+    heart = Heartbeat(store, node, lease, Stats(), beat=1, figures=lambda: ({}, None))
+    with closing(heart._connection):
         assert heart.beat()
         clock.step(timedelta(hours=1))
         assert heart.beat()
@@ -71,14 +71,14 @@ async def test_a_member_logs_a_jump_of_the_stores_clock(clock, caplog):
 
 def test_the_status_counts_runs_that_began_after_the_clock_was_set_back(clock):
     """Without `turn.low <=` in TURN (sched/store/postgres/upkeep/sweep.py) it misses them until the clock has caught up."""
-    with closing(PostgresTestbed(clock.url)) as bed, closing(House(bed)) as house:
-        scheduler, worker = house.join(), house.join("worker")
+    with closing(PostgresTestbed(clock.url)) as testbed, closing(Cluster(testbed)) as cluster:
+        scheduler, worker = cluster.join(), cluster.join("worker")
         for running in (1, 2):
             clock.step(timedelta(days=-1))
-            house.submit()
-            house.begin(worker, *house.claim(scheduler))
-            house.sweep()
-            assert house.run(house.store.status()).runs["running"] == running
+            cluster.submit()
+            cluster.begin(worker, *cluster.claim(scheduler))
+            cluster.sweep()
+            assert cluster.run(cluster.store.status()).runs["running"] == running
 
 
 def test_the_test_clock_can_run(clock):

@@ -89,7 +89,7 @@ def test_the_role_in_the_options_of_a_url_does_all_the_work(empty_store_url, adm
         client.submit(Call("send", {}, "mail"))
         engine, users = store.engine("handlers", 1), []
         for _ in range(2):
-            with engine.connect() as connection, connection.begin(), store.seal(connection):
+            with engine.connect() as connection, connection.begin(), store.forbid_commit(connection):
                 users.append(connection.exec_driver_sql("select current_user").scalar())
         engine.dispose()
     owners = admin.execute("select distinct tableowner from pg_tables where schemaname = 'rota'").fetchall()

@@ -37,7 +37,7 @@ def test_an_agent_streams_writes_once_and_is_cleaned_up_after_its_cancel(shop, m
         await agent.run("hi")
         await ctx.await_for("never")
 
-    shop.worker, shop.scheduler = SimulatedWorker(shop.client, shop.app, pools=shop.pools), shop.house.join()
+    shop.worker, shop.scheduler = SimulatedWorker(shop.client, shop.app, pools=shop.pools), shop.cluster.join()
     job = shop.client.submit(answer.call(1000, SecretStr("sk-1234")), key="a")
     assert shop.client.submit(answer.call(1000, SecretStr("sk-1234")), key="a", on_conflict="keep").duplicate
     with pytest.raises(Conflict):

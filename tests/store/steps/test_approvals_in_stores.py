@@ -61,7 +61,7 @@ def test_the_list_has_all_pages_and_takes_filters(shop, monkeypatch):
     assert sorted(listed) == sorted((job.id, each) for job in jobs for each in ("a1", "a2"))
     for which, number in ({"limit": 5}, 5), ({"tenant": "acme"}, 2), ({"job": jobs[1]}, 2), ({"handler": "other"}, 0):
         assert len([*shop.client.approvals(**which)]) == number
-    shop.house.bed.pass_time(DAY)  # no worker has seen the timeout yet
+    shop.cluster.testbed.pass_time(DAY)  # no worker has seen the timeout yet
     assert [*shop.client.approvals()] == []
     with pytest.raises(Refused, match="its time ran out"):
         shop.client.approve(jobs[0], "a1")
@@ -99,7 +99,7 @@ def test_a_decision_that_is_overtaken_after_its_check_is_not_reported_as_made(sh
             elif rival == "signal":
                 other.signal(job, "token", {"approvals": {"one": False}})
             else:
-                shop.house.bed.pass_time(DAY)
+                shop.cluster.testbed.pass_time(DAY)
         return send(*request)
 
     monkeypatch.setattr(approvals, "send_signal", overtaken)

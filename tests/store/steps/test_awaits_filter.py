@@ -16,7 +16,7 @@ shop = test_steps.shop
 
 
 def asleep(place, *waits, seconds=None):
-    flow = _Flow(place.house)
+    flow = _Flow(place.cluster)
     for n, signals in enumerate(waits):
         flow.wait(f"wait {n}", *signals, seconds=seconds, number=n)
     flow.sleep(*(f"wait {n}" for n in range(len(waits))))
@@ -52,16 +52,16 @@ def test_each_signal_ends_one_wait(place, waits, sent, awaited):
     flow = asleep(place, *waits.split())
     for name in sent:
         flow.signal(name)
-    assert "".join(name for name in "ab" if place.house.find("run", awaits=name)) == awaited
+    assert "".join(name for name in "ab" if place.cluster.find("run", awaits=name)) == awaited
 
 
 def test_a_wait_that_has_timed_out_leaves_a_later_signal_to_another(place):
-    flow = _Flow(place.house)
+    flow = _Flow(place.cluster)
     flow.wait("short", "go", seconds=60)
     flow.wait("long", "go", number=2)
-    place.house.bed.pass_time(61)
+    place.cluster.testbed.pass_time(61)
     flow.signal("go")
-    assert not place.house.find("run", awaits="go")
+    assert not place.cluster.find("run", awaits="go")
 
 
 @pytest.mark.parametrize("name", ['say "no', "a\\b", "a\r\n\tb", "Łódź 🙂"])
@@ -69,44 +69,44 @@ def test_a_name_that_json_escapes_ends_its_wait(place, name):
     flow = asleep(place, ["yes", name])
     flow.signal("no")
     flow.signal("YES")
-    assert place.house.find("run", awaits=name)
+    assert place.cluster.find("run", awaits=name)
     flow.signal(name)
-    assert not place.house.find("run", awaits="yes")
+    assert not place.cluster.find("run", awaits="yes")
 
 
 @pytest.mark.parametrize(("end", "kind"), [("dead", "dead"), ("succeeded", "history")])
 def test_an_ended_run_is_judged_at_its_end(place, end, kind):
-    house, flow = place.house, _Flow(place.house)
+    cluster, flow = place.cluster, _Flow(place.cluster)
     flow.wait("short", "late", seconds=60)
     flow.wait("long", "go", seconds=600, number=2)
-    house.bed.pass_time(61)
+    cluster.testbed.pass_time(61)
     assert flow.end(end, "over")
-    house.bed.pass_time(601)
-    assert [len(house.find(kind, awaits=name)) for name in ("late", "go")] == [0, 1]
+    cluster.testbed.pass_time(601)
+    assert [len(cluster.find(kind, awaits=name)) for name in ("late", "go")] == [0, 1]
     if kind == "dead":
         flow.signal("go")
-        house.run(house.store.redrive(DeadFilter(awaits="go"), Redrive("ann")))
-        assert not house.find("dead")
+        cluster.run(cluster.store.redrive(DeadFilter(awaits="go"), Redrive("ann")))
+        assert not cluster.find("dead")
 
 
 def test_two_waits_with_the_same_number_need_two_signals(place):
-    flow = _Flow(place.house)
+    flow = _Flow(place.cluster)
     flow.wait("before a deploy", "go")
     flow.wait("after it", "go")
     flow.signal("go")
-    assert place.house.find("run", awaits="go")
+    assert place.cluster.find("run", awaits="go")
 
 
 def test_the_filter_agrees_with_the_waits_that_stay_open(place):
     chance = random.Random(88)
     for _ in range(25):
-        flow = _Flow(place.house)
+        flow = _Flow(place.cluster)
         waits = list(enumerate(chance.sample("abc", chance.randint(1, 2)) for _ in range(chance.randint(2, 4))))
         for n, names in waits:
             flow.wait(f"wait {n}", *names, number=n)
         for name in (sent := chance.choices("abc", k=len(waits))):
             flow.signal(name)
-        listed = {name for name in "abc" if place.house.find("run", awaits=name, job=flow.id)}
+        listed = {name for name in "abc" if place.cluster.find("run", awaits=name, job=flow.id)}
         left = [names for n, names in waits if flow.wait(f"wait {n}", *names, number=n) == "open"]
         assert listed == set().union(*left), (waits, sent)
 
@@ -115,7 +115,7 @@ def test_a_limit_counts_only_the_runs_that_still_wait(place):
     first, waiting, last = (asleep(place, ["go"]) for _ in range(3))
     first.signal("go")
     last.signal("go")
-    assert [run["job_id"] for run in place.house.find("run", awaits="go", limit=1)] == [waiting.id]
+    assert [run["job_id"] for run in place.cluster.find("run", awaits="go", limit=1)] == [waiting.id]
 
 
 @pytest.mark.parametrize("together", [True, False], ids=["together", "one by one"])

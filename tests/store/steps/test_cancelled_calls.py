@@ -77,7 +77,7 @@ def test_the_children_are_cancelled_before_the_run_succeeds(shop, day, way, kill
     job = shop.submit(flow)
     if way is not timeout:
         shop.run()
-        shop.house.bed.pass_time(11)
+        shop.cluster.testbed.pass_time(11)
     (attempt,) = shop.begin()
     outcome = shop.call(attempt)
     assert states(shop, job) == ["cancelled"]
@@ -181,7 +181,7 @@ def test_a_handler_that_swallows_the_cancel_of_a_drain_cancels_no_child(shop, da
 
     job = shop.submit(flow)
     shop.run()
-    shop.house.bed.pass_time(11)
+    shop.cluster.testbed.pass_time(11)
     (attempt,) = shop.begin()
     shop.call(attempt)
     assert states(shop, job) == ["scheduled"]

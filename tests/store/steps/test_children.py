@@ -71,8 +71,8 @@ def test_each_child_runs_once_and_its_result_has_its_type(shop, day):
 
     job = shop.submit(flow)
     settle(shop)
-    shop.house.bed.pass_time(20 * DAY)
-    shop.house.keep_house()
+    shop.cluster.testbed.pass_time(20 * DAY)
+    shop.cluster.run_housekeeping()
     assert settle(shop, 11 * DAY) == ["succeeded"]
     assert seen == [(date(2026, 1, 1), [date(2026, 1, n) for n in (4, 2, 3)], [])] * 2
     assert (sorted(shop.calls), len(children(shop, job))) == ([1, 2, 3, 4], 4)
@@ -171,7 +171,9 @@ def test_a_caller_can_get_all_outcomes(shop, day):
     assert shop.run() == ["sleep"]
     for attempt in shop.begin():
         if attempt.handler.name == "large":  # a worker of 0.6 drops a large result, and stores why
-            shop.house.run(shop.place.store.settle([attempt.end("succeeded", "the result was not stored", error="{}")]))
+            shop.cluster.run(
+                shop.place.store.settle([attempt.end("succeeded", "the result was not stored", error="{}")])
+            )
         else:
             shop.worker.end(attempt, *shop.call(attempt))
     settle(shop)
@@ -198,13 +200,13 @@ def test_a_timeout_does_not_refund_an_order_that_a_child_is_still_shipping(shop,
             return "refunded"
         return "shipped"
 
-    job, house = shop.submit(flow), shop.house
+    job, cluster = shop.submit(flow), shop.cluster
     settle(shop)
-    house.bed.pass_time(31)
-    (slow,) = house.begin(house.join("worker"), *house.claim(house.join()))
+    cluster.testbed.pass_time(31)
+    (slow,) = cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join()))
     assert shop.run(31) == shop.run(5) == ["snooze"]
     assert any(f"job {slow.key.job_id} has not stopped" in each.text for each in shop.client.explain(job))
-    assert not house.run(house.store.settle([End(slow.key, slow.fence, end, result='"2026-01-01"')]))
+    assert not cluster.run(cluster.store.settle([End(slow.key, slow.fence, end, result='"2026-01-01"')]))
     settle(shop, 5)
     assert shop.client.wait(job, 0) == ("shipped" if end == "succeeded" else "refunded")
 
@@ -1150,7 +1152,7 @@ def test_a_cancel_takes_the_own_children_along_at_all_depths(shop, day, how):
     settle(shop, 3600)
     own, (run,) = {*children(shop, job, deep=True)} - {shared.id}, shop.client.get(job).runs
     if how == "overlap":
-        shop.house.bed.pass_time(3600)
+        shop.cluster.testbed.pass_time(3600)
         SimulatedScheduler(shop.client).claim()
     else:
         which = {
@@ -1186,7 +1188,7 @@ def test_the_children_of_a_parent_whose_cancel_has_missed_them_end_when_it_sleep
     job = shop.submit(flow)
     (attempt,) = shop.begin()
     outcome = shop.call(attempt)
-    shop.house.run(transaction()(shop.house.store.cancel)(job.id, None, edits.Cancel("ann")))
+    shop.cluster.run(transaction()(shop.cluster.store.cancel)(job.id, None, edits.Cancel("ann")))
     shop.worker.end(attempt, *outcome)
     assert (settle(shop), shop.calls, len(children(shop, job, state="cancelled"))) == ([], [], 1)
 

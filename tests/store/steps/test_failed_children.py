@@ -63,12 +63,12 @@ def test_nothing_below_a_failed_child_ships_after_the_refund(shop, middle, way):
 
 @on_two
 def test_the_refund_waits_for_the_running_child_of_a_cancelled_child(shop, middle):
-    job, house = saga(shop, middle.call()), shop.house
-    house.bed.pass_time(601)
-    (slow,) = house.begin(house.join("worker"), *house.claim(house.join()))
+    job, cluster = saga(shop, middle.call()), shop.cluster
+    cluster.testbed.pass_time(601)
+    (slow,) = cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join()))
     shop.client.cancel(children(shop, job)[0])
     assert settle(shop) == ["snooze"]
-    house.run(house.store.settle([End(slow.key, slow.fence, "cancelled")]))
+    cluster.run(cluster.store.settle([End(slow.key, slow.fence, "cancelled")]))
     assert settle(shop, 5) == ["succeeded"]
 
 

@@ -43,13 +43,15 @@ def test_a_signal_is_sent_and_taken_without_reading_the_others(shop):
     def effort():
         return len(ticks) if store.dialect == "sqlite" else (yield from rows_read(store.dialect))
 
-    @transaction(pinned=True)
+    @transaction(use_indexes=True)
     def cost(work):
         before = yield from effort()
         return (yield from work), (yield from effort()) - before
 
     if store.dialect == "sqlite":
-        shop.house.link._connection.connection.driver_connection.set_progress_handler(lambda: ticks.append(1), 10)
+        shop.cluster.connection._connection.connection.driver_connection.set_progress_handler(
+            lambda: ticks.append(1), 10
+        )
     for work, expected in [
         (store.add_signal(job, None, NewSignal("message", "2", "new", "ann")), "sent"),
         (store.take_signal(key, Step("one", 1, "", None, signals=["message"])), ("message", "1")),
@@ -58,7 +60,7 @@ def test_a_signal_is_sent_and_taken_without_reading_the_others(shop):
         (store.first_signals(key, {"message": 2, "stop": 1}), [("message", key.scheduled_for)] * 2),
         (store.forget_steps(key, ["one"], give_back=False), None),
     ]:
-        answer, read = shop.house.run(cost(work))
+        answer, read = shop.cluster.run(cost(work))
         assert (answer, read < 100) == (expected, True), (work, read)
 
 
@@ -73,7 +75,7 @@ def test_a_job_takes_signals_up_to_the_limit_and_again_once_some_are_gone(shop):
             shop.client.signal(job, "go")
         assert shop.client.signal(job, "go", key=last).duplicate
         forget = transaction()(shop.place.store.forget_steps)
-        shop.house.run(forget(RunKey(job, "2020-01-01T00:00:00.000000Z"), ["a wait"], give_back=False))
+        shop.cluster.run(forget(RunKey(job, "2020-01-01T00:00:00.000000Z"), ["a wait"], give_back=False))
 
 
 @pytest.fixture
@@ -83,7 +85,7 @@ def requests(shop, monkeypatch):
 
     def counted(txn):
         def steps():
-            work, rows = txn.steps(), None
+            work, rows = txn.queries(), None
             try:
                 while True:
                     rows = yield work.send(rows)
@@ -91,7 +93,7 @@ def requests(shop, monkeypatch):
             except StopIteration as done:
                 return done.value
 
-        return arun(txn.with_steps(steps))
+        return arun(txn.with_queries(steps))
 
     monkeypatch.setattr(shop.pools, "arun", counted)
     return names

@@ -64,7 +64,7 @@ def test_the_earliest_wins_also_in_the_replay(shop, race, events, won):
     shop.run()
     for event in events:
         if event == "-":
-            shop.house.bed.pass_time(61)
+            shop.cluster.testbed.pass_time(61)
         else:
             shop.client.signal(job, event)
     assert [*shop.run(), *shop.run(601)] == ["sleep", "succeeded"]

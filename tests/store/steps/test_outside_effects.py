@@ -17,7 +17,7 @@ from rota.sched.base.errors import Refused, Superseded
 from rota.sched.handlers.exceptions import Suspend
 from rota.sched.model.attempts import entry
 from rota.testing import Sandbox
-from rota.workers.simulated import Trusted
+from rota.workers.simulated import EndlessLease
 from rota.workers.steps import step_parking
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
@@ -58,7 +58,7 @@ def cut_off(shop):
     (attempt,) = shop.begin()
     shop.call(attempt)
     lost = attempt.end("release", error=entry(1, "WorkerCutOff", "its worker is gone"), redispatch=True)
-    shop.house.run(shop.place.store.settle([lost]))
+    shop.cluster.run(shop.place.store.settle([lost]))
 
 
 def assert_one_path(shop, job, where):
@@ -688,14 +688,14 @@ def test_a_worker_whose_lease_has_run_out_begins_a_step_only_if_the_run_is_still
     shop, monkeypatch, taken, isolated
 ):
     if isolated:  # such a process does not see the lease
-        monkeypatch.setattr(test_steps, "Trusted", lambda: None)
+        monkeypatch.setattr(test_steps, "EndlessLease", lambda: None)
 
     def flow(ctx: Context):
         ctx.step("charge", int)
-        monkeypatch.setattr(Trusted, "valid", False)
+        monkeypatch.setattr(EndlessLease, "valid", False)
         time.sleep(1.1 * isolated)  # it trusts for a second that it still has the run
         if taken:
-            shop.house.run(shop.place.store.settle([attempt.end("release", redispatch=True)]))
+            shop.cluster.run(shop.place.store.settle([attempt.end("release", redispatch=True)]))
         ctx.step("ship", shop.calls.append, "ship")
 
     shop.submit(flow)

@@ -16,7 +16,7 @@ from rota.workers.commits.connection_pools import Pools
 from rota.workers.concurrency import event_loop
 from rota.workers.concurrency.run_queue import with_routing
 from rota.workers.execution.context import RunContext
-from rota.workers.simulated import SimulatedWorker, Trusted
+from rota.workers.simulated import EndlessLease, SimulatedWorker
 from rota.workers.steps import step_parking
 
 from tests.store.steps import random_programs as programs
@@ -34,9 +34,9 @@ class Rounds:
     """Runs programs in rounds. Each round has a new worker, which runs all due attempts at once, and is then lost."""
 
     def __init__(self, place):
-        self.place, self.house, self.app = place, place.house, App("programs")
+        self.place, self.cluster, self.app = place, place.cluster, App("programs")
         self.client, self.pools = Client(place.store), Pools(place.store, 4 * TOGETHER)
-        self.scheduler = self.house.join()
+        self.scheduler = self.cluster.join()
         self.attempts, self.kills = defaultdict(list), defaultdict(int)
         self.jobs, self.unsent, self._running, self._killed = {}, {}, {}, set()
         self._errors = []
@@ -98,14 +98,14 @@ class Rounds:
 
     def _begin(self):
         worker = SimulatedWorker(self.client, self.app, pools=self.pools)
-        attempts = [worker.begin(each) for each in self.house.claim(self.scheduler)]
+        attempts = [worker.begin(each) for each in self.cluster.claim(self.scheduler)]
         self._running = {each.run.key.job_id: each for each in attempts if not isinstance(each, Standing)}
         self._killed.clear()
         return worker
 
     async def _call(self, attempt):
         try:
-            return await RunContext(attempt, self.pools, Trusted()).invoke(), None
+            return await RunContext(attempt, self.pools, EndlessLease()).invoke(), None
         except BaseException as error:  # noqa: BLE001
             return None, error
 
@@ -122,8 +122,8 @@ class Rounds:
             if attempt.run.key not in self._killed:
                 worker.end(attempt, value, error)
         worker.leave()
-        self.house.recover(self.scheduler)
-        self.house.bed.pass_time(random.choice((0.1, programs.LONG, 60)))
+        self.cluster.recover(self.scheduler)
+        self.cluster.testbed.pass_time(random.choice((0.1, programs.LONG, 60)))
         self.unsent = {
             seed: signals
             for seed, signals in self.unsent.items()

@@ -225,8 +225,8 @@ def test_a_job_that_is_past_its_deadline_keeps_its_place_and_gets_the_latest_arg
     shop, change, claimed, own_transaction
 ):
     first = change(1, most=1e-6)
-    shop.house.bed.wake()
-    messages = shop.house.claim(shop.scheduler) if claimed else []
+    shop.cluster.testbed.wake()
+    messages = shop.cluster.claim(shop.scheduler) if claimed else []
     with shop.place.engine.begin() as connection:
         assert change(2, most=1e-6, connection=None if own_transaction else connection).id == first.id
     (attempt,) = [*map(shop.worker.begin, messages)] or shop.begin()
@@ -276,7 +276,7 @@ def test_a_repeated_submit_does_not_bring_older_arguments_back(shop, change):
 @on_two
 def test_the_signals_of_a_job_that_expires_go_to_the_next(shop, say):
     say("a", expires=60)
-    shop.house.bed.pass_time(300)
+    shop.cluster.testbed.pass_time(300)
     say("b")
     settle(shop)
     assert shop.calls == ["a", "b"]

@@ -23,7 +23,7 @@ from rota.workers.commits.group_commit import Failure
 from rota.workers.concurrency import event_loop
 from rota.workers.execution.context import RunContext
 from rota.workers.execution.failure_log import log_attempt
-from rota.workers.simulated import SimulatedWorker, Trusted
+from rota.workers.simulated import EndlessLease, SimulatedWorker
 from rota.workers.steps import step_parking
 
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers
@@ -37,23 +37,23 @@ class Shop:
     """An app, a scheduler and a worker, which a test moves one attempt at a time."""
 
     def __init__(self, place):
-        self.place, self.house, self.app, self.calls = place, place.house, App("shop"), []
+        self.place, self.cluster, self.app, self.calls = place, place.cluster, App("shop"), []
         self.client, self.pools = Client(place.store), Pools(place.store, 4)
         self.loop = asyncio.Runner(loop_factory=event_loop.new_loop)
 
     def submit(self, function, when=None, handler=None, **options):
         handler = self.app.handler(**handler or {})(function)
-        self.worker, self.scheduler = SimulatedWorker(self.client, self.app, pools=self.pools), self.house.join()
+        self.worker, self.scheduler = SimulatedWorker(self.client, self.app, pools=self.pools), self.cluster.join()
         return self.client.submit(handler.call(), when or after(0), **options)
 
     def begin(self):
-        self.house.bed.wake()
-        attempts = [self.worker.begin(each) for each in self.house.claim(self.scheduler)]
+        self.cluster.testbed.wake()
+        attempts = [self.worker.begin(each) for each in self.cluster.claim(self.scheduler)]
         return [each for each in attempts if not isinstance(each, Standing)]
 
     def call(self, attempt):
         try:
-            value = copy_context().run(RunContext(attempt, self.pools, Trusted()).invoke)
+            value = copy_context().run(RunContext(attempt, self.pools, EndlessLease()).invoke)
             return self.loop.run(self._awaited(value), context=copy_context()) if inspect.iscoroutine(
                 value
             ) else value, None
@@ -69,7 +69,7 @@ class Shop:
     def run(self, seconds=0):
         """Lets time pass, and returns how the attempts have ended that were due then."""
         if seconds:
-            self.house.bed.pass_time(seconds)
+            self.cluster.testbed.pass_time(seconds)
         self.worker.beat()
         ends = [self.worker.end(attempt, *self.call(attempt)) for attempt in self.begin()]
         return ["sleep" if end.sleeps else end.kind for end in ends]
@@ -207,7 +207,7 @@ def test_a_timeout_is_decided_once_and_a_later_signal_stays_for_the_next_wait(sh
 
     job = shop.submit(twice)
     assert shop.run() == ["sleep"]
-    shop.house.bed.pass_time(3 * DAY + 1)
+    shop.cluster.testbed.pass_time(3 * DAY + 1)
     shop.client.signal(job, "go", "now")
     assert (shop.run(), shop.run(61), shop.client.wait(job, 0)) == (["sleep"], ["succeeded"], ["late", "now"])
 
@@ -384,8 +384,8 @@ def test_steps_and_signals_leave_with_the_history_but_not_before(shop):
     assert sorted(shop.run()) == ["sleep", "succeeded"]
     counts = []
     for days in (2, 30):
-        shop.house.bed.pass_time(days * DAY)
-        shop.house.keep_house()
+        shop.cluster.testbed.pass_time(days * DAY)
+        shop.cluster.run_housekeeping()
         prefix = "rota." if shop.place.engine.name == "postgresql" else "rota_"
         counts += [shop.place.sql(f"select count(*) from {prefix}{table}")[0] for table in ("step", "signal")]
     assert counts == [2, 2, 1, 1]

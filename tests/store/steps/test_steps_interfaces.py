@@ -202,7 +202,7 @@ def test_a_message_names_the_run_of_a_schedule(shop):
 def test_the_console_blames_a_paused_queue_only_for_a_run_that_it_stops(shop, monkeypatch):
     if shop.place.url.startswith("sqlite"):  # the console opens a store of its own, which needs the same clock
         monkeypatch.setattr("rota.sched.store.sql.base.Base.adjust", shop.place.store.adjust)
-    running = _Flow(shop.place.house)
+    running = _Flow(shop.place.cluster)
     shop.client.pause_queue(next(shop.client.runs())["queue"])
     assert "Its queue is paused" not in text(page(shop.place.url, "/runs", "state=running"))
     running.wait("wait", "go", seconds=3600)

@@ -160,14 +160,14 @@ def test_a_stored_step_has_its_values_and_a_worker_that_has_lost_its_run_adds_no
         ctx.step("one", charge, ctx, 1)
         seen.append(Screen(shop, job).look())
         if len(seen) == 1:
-            shop.house.lose(shop.scheduler, shop.worker.member)
+            shop.cluster.lose(shop.scheduler, shop.worker.node)
         ctx.emit(f"attempt {len(seen)}")
         ctx.step("two", charge, ctx, 2)
 
     seen, job = [], shop.submit(charges)
     shop.run()
     assert Screen(shop, job).look() == ["charged 1"]
-    shop.worker.member = shop.house.join("worker")
+    shop.worker.node = shop.cluster.join("worker")
     assert shop.run(DAY) == ["succeeded"]
     assert (seen, later(shop, job)) == ([["charged 1"]] * 2, ["charged 1", "attempt 2", "charged 2"])
 
@@ -269,8 +269,8 @@ def test_a_stream_leaves_with_its_history_but_not_before(shop):
     assert sorted(shop.run()) == ["sleep", "succeeded"]
     table, counts = "rota.stream" if shop.place.engine.name == "postgresql" else "rota_stream", []
     for days in (2, 30):
-        shop.house.bed.pass_time(days * DAY)
-        shop.house.keep_house()
+        shop.cluster.testbed.pass_time(days * DAY)
+        shop.cluster.run_housekeeping()
         counts += shop.place.sql(f"select count(distinct job_id) from {table}")
     assert (counts, shop.place.sql(f"select value from {table} where kind = 'value'")) == ([2, 1], ['"b"'])
     with pytest.raises(NotFound):

@@ -44,10 +44,10 @@ def test_a_job_exists_if_and_only_if_the_transaction_commits(place, client):
         client.submit(send.call(), key="a", connection=session)
         session.execute(INSERT, {"n": 1})
         session.rollback()
-        assert (place.house.stored(), place.charges()) == (0, [])
+        assert (place.cluster.stored(), place.charges()) == (0, [])
         client.submit(send.call(), key="a", connection=session)
         session.commit()
-    assert place.house.stored() == 1
+    assert place.cluster.stored() == 1
 
 
 @on_every_store
@@ -57,11 +57,11 @@ async def test_so_does_the_job_of_an_async_session(place):
     async with AsyncClient(place.store) as client, AsyncSession(engine) as session:
         await client.submit(send.call(), connection=session)
         await session.rollback()
-        assert place.house.stored() == 0
+        assert place.cluster.stored() == 0
         await client.submit(send.call(), connection=session)
         await session.commit()
     await engine.dispose()
-    assert place.house.stored() == 1
+    assert place.cluster.stored() == 1
 
 
 @on_every_store
@@ -69,7 +69,7 @@ def test_a_connection_in_autocommit_mode_is_refused(place, client):
     with engine_of(place.url, isolation_level="AUTOCOMMIT").begin() as connection:  # noqa: SIM117
         with pytest.raises(UsageError, match="autocommit"):
             client.submit(send.call(), connection=connection)
-    assert place.house.stored() == 0
+    assert place.cluster.stored() == 0
 
 
 @on_every_store
@@ -80,7 +80,7 @@ def test_a_refused_batch_leaves_the_transaction_as_it_was(place, client):
         with pytest.raises(Conflict):
             client.submit_many([*[send.call()] * BATCH, Submission(send.call(2), key="taken")], connection=connection)
         connection.execute(INSERT, {"n": 2})
-    assert (place.house.stored(), place.charges()) == (1, [1, 2])
+    assert (place.cluster.stored(), place.charges()) == (1, [1, 2])
 
 
 @on(POSTGRES)
@@ -99,31 +99,31 @@ def test_a_serialization_failure_reaches_the_caller_as_its_own_statements_raise_
 
 @on(POSTGRES)
 def test_a_job_that_fails_before_its_replacement_is_committed_is_not_retried(place, client):
-    house, (scheduler, worker, *_) = place.house, place.house.started()
+    cluster, (scheduler, worker, *_) = place.cluster, place.cluster.started()
     old = client.submit(send.call(1), key="a")
-    (begun,) = house.begin(worker, *house.claim(scheduler))
+    (begun,) = cluster.begin(worker, *cluster.claim(scheduler))
     with place.engine.begin() as connection:
         new = client.submit(send.call(2), key="a", on_conflict="replace", connection=connection)
-        assert house.run(place.store.settle([End(begun.key, begun.fence, "retry", seconds=3600)])) == {}
-    assert [each.job_id for _ in range(2) for each in house.claim(scheduler)] == [new.id]
-    assert house.outcomes(old.id) == ["cancelled"]
+        assert cluster.run(place.store.settle([End(begun.key, begun.fence, "retry", seconds=3600)])) == {}
+    assert [each.job_id for _ in range(2) for each in cluster.claim(scheduler)] == [new.id]
+    assert cluster.outcomes(old.id) == ["cancelled"]
 
 
 @on_every_store
 def test_a_replacement_that_is_rolled_back_leaves_the_running_job_its_retries(place, client):
-    house, (scheduler, worker, *_) = place.house, place.house.started()
+    cluster, (scheduler, worker, *_) = place.cluster, place.cluster.started()
     old = client.submit(send.call(1), key="a")
-    (begun,) = house.begin(worker, *house.claim(scheduler))
+    (begun,) = cluster.begin(worker, *cluster.claim(scheduler))
     with place.engine.connect() as connection:
         client.submit(send.call(2), key="a", on_conflict="replace", connection=connection)
         connection.rollback()
-    house.run(place.store.settle([End(begun.key, begun.fence, "retry", redispatch=True)]))
-    (begun,) = house.begin(worker, *house.claim(scheduler))
+    cluster.run(place.store.settle([End(begun.key, begun.fence, "retry", redispatch=True)]))
+    (begun,) = cluster.begin(worker, *cluster.claim(scheduler))
     with place.engine.begin() as connection:
         new = client.submit(send.call(2), key="a", on_conflict="replace", connection=connection)
-    assert house.claim(scheduler) == []
-    house.run(place.store.settle([End(begun.key, begun.fence, "retry", redispatch=True)]))
-    assert ([each.job_id for each in house.claim(scheduler)], house.outcomes(old.id)) == ([new.id], ["cancelled"])
+    assert cluster.claim(scheduler) == []
+    cluster.run(place.store.settle([End(begun.key, begun.fence, "retry", redispatch=True)]))
+    assert ([each.job_id for each in cluster.claim(scheduler)], cluster.outcomes(old.id)) == ([new.id], ["cancelled"])
 
 
 @on(POSTGRES)
@@ -154,22 +154,26 @@ def test_the_lock_timeout_of_the_caller_reaches_it_as_the_driver_raised_it(place
 
 @on(MARIADB)
 def test_a_submit_sees_what_has_happened_since_the_snapshot_of_its_transaction(place, client):
-    house, (scheduler, worker, *_) = place.house, place.house.started()
+    cluster, (scheduler, worker, *_) = place.cluster, place.cluster.started()
     ended = client.submit(send.call(), key="ended")
     with place.engine.begin() as connection:
         connection.execute(sa.text("select * from charge"))
-        (begun,) = house.begin(worker, *house.claim(scheduler))
-        house.run(place.store.settle([End(begun.key, begun.fence, "succeeded")]))
+        (begun,) = cluster.begin(worker, *cluster.claim(scheduler))
+        cluster.run(place.store.settle([End(begun.key, begun.fence, "succeeded")]))
         claimed = client.submit(send.call(), key="claimed")
-        house.claim(scheduler)
+        cluster.claim(scheduler)
         kept = client.submit(send.call(), key="kept", queue="new")
         again = {
             key: client.submit(send.call(2), key=key, queue="new", on_conflict=how, connection=connection)
             for key, how in (("ended", "keep"), ("kept", "keep"), ("claimed", "replace"))
         }
     assert (again["ended"].id != ended.id, again["kept"].id) == (True, kept.id)
-    assert (house.outcomes(claimed.id), house.outcomes(ended.id), house.stored()) == (["cancelled"], ["succeeded"], 3)
-    assert len(house.find("run")) == 1
+    assert (cluster.outcomes(claimed.id), cluster.outcomes(ended.id), cluster.stored()) == (
+        ["cancelled"],
+        ["succeeded"],
+        3,
+    )
+    assert len(cluster.find("run")) == 1
 
 
 @pytest.mark.tier("long")
@@ -178,7 +182,7 @@ def test_a_submit_sees_what_has_happened_since_the_snapshot_of_its_transaction(p
 def test_callers_with_different_keys_never_wait_for_each_other(place, client, on_conflict):
     """In MySQL, locks on the gaps between keys made them deadlock."""
     client.submit_many([Submission(send.call(), key=f"{n}") for n in range(0, 60, 3)])
-    place.house.claim(place.house.join(), 10)
+    place.cluster.claim(place.cluster.join(), 10)
 
     def take_turns():
         with place.engine.connect() as one, place.engine.connect() as other:
@@ -190,7 +194,7 @@ def test_callers_with_different_keys_never_wait_for_each_other(place, client, on
 
     with ThreadPoolExecutor(1) as thread:
         thread.submit(take_turns).result(BOUND)
-    assert place.house.stored() + len(place.house.find("run")) == 60
+    assert place.cluster.stored() + len(place.cluster.find("run")) == 60
 
 
 @on_servers
@@ -198,7 +202,7 @@ def test_callers_with_different_keys_never_wait_for_each_other(place, client, on
 def test_the_first_job_of_a_queue_holds_up_no_submit_and_no_worker(place, client, isolation):
     def others():
         client.submit(send.call(), queue="new")
-        place.house.run(place.store.announce([], ["new"]))
+        place.cluster.run(place.store.announce([], ["new"]))
 
     with ThreadPoolExecutor(1) as thread, engine_of(place.url, isolation_level=isolation).begin() as connection:
         if (
@@ -209,7 +213,7 @@ def test_the_first_job_of_a_queue_holds_up_no_submit_and_no_worker(place, client
             client.submit(send.call(), queue="new")
             client.submit(send.call(), queue="new", connection=connection)
         thread.submit(others).result(BOUND)
-    assert len(place.house.claim(place.house.join())) >= 2
+    assert len(place.cluster.claim(place.cluster.join())) >= 2
 
 
 @on(MARIADB)
@@ -229,7 +233,7 @@ def test_an_upsert_takes_effect_if_and_only_if_the_transaction_commits(place, cl
         for end, n in ((session.rollback, 1), (session.commit, 2)):
             client.submit(replace(send.call(2), **change), every("2h"), connection=session, **upsert)
             end()
-            assert [row["args"] for row in place.house.find("schedule")] == [{"n": n}]
+            assert [row["args"] for row in place.cluster.find("schedule")] == [{"n": n}]
 
 
 @on(MARIADB)
@@ -244,7 +248,7 @@ def test_an_upsert_sees_what_has_happened_to_its_name_since_the_snapshot(place, 
         if since != "cancelled":
             client.submit(send.call(1), every("1h"), **upsert)
         ref = client.submit(send.call(2), every("2h"), connection=connection, **upsert)
-    assert [(row["id"], row["args"]) for row in place.house.find("schedule")] == [(ref.id, {"n": 2})]
+    assert [(row["id"], row["args"]) for row in place.cluster.find("schedule")] == [(ref.id, {"n": 2})]
 
 
 @on(POSTGRES)
@@ -253,17 +257,17 @@ def test_psycopg_may_have_other_cursors_but_no_pipeline(place, client):
         client.submit(send.call(), connection=connection)
         with connection.pipeline(), pytest.raises(UsageError, match="pipeline mode"):
             client.submit(send.call(), connection=connection)
-    assert place.house.stored() == 1
+    assert place.cluster.stored() == 1
 
 
-def in_every_state(house, client, scheduler, worker, prefix):
+def in_every_state(cluster, client, scheduler, worker, prefix):
     """Submits a job with a key for each state. Returns the keys, the begun runs, and the dispatches of the waiting and retrying ones."""
     keys = [f"{prefix} {state}" for state in ("ended", "running", "retrying", "waiting")]
     ids = [client.submit(send.call(), key=key).id for key in keys]
-    dispatches = {each.job_id: each for each in house.claim(scheduler)}
-    ended, running, retrying = (house.begin(worker, dispatches[job])[0] for job in ids[:3])
+    dispatches = {each.job_id: each for each in cluster.claim(scheduler)}
+    ended, running, retrying = (cluster.begin(worker, dispatches[job])[0] for job in ids[:3])
     ends = [End(ended.key, ended.fence, "succeeded"), End(retrying.key, retrying.fence, "retry")]
-    assert not house.run(house.store.settle(ends))
+    assert not cluster.run(cluster.store.settle(ends))
     client.submit(send.call(), after("1h"), key=f"{prefix} later")
     return [*keys, f"{prefix} later", f"{prefix} new"], running, [dispatches[job] for job in ids[2:]]
 
@@ -272,9 +276,9 @@ def in_every_state(house, client, scheduler, worker, prefix):
 @on_servers
 @pytest.mark.parametrize("on_conflict", ["refuse", "keep", "replace"])
 def test_an_open_transaction_holds_up_no_other_job(place, client, on_conflict):
-    house, store = place.house, place.store
-    scheduler, worker, lost = house.join(), house.join("worker"), house.join("worker")
-    keys, running, idle = in_every_state(house, client, scheduler, worker, "mine")
+    cluster, store = place.cluster, place.store
+    scheduler, worker, lost = cluster.join(), cluster.join("worker"), cluster.join("worker")
+    keys, running, idle = in_every_state(cluster, client, scheduler, worker, "mine")
 
     def submit_all(keys, connection):
         jobs = [
@@ -286,22 +290,22 @@ def test_an_open_transaction_holds_up_no_other_job(place, client, on_conflict):
         )
 
     def others():
-        theirs, _, _ = in_every_state(house, client, scheduler, lost, "theirs")
+        theirs, _, _ = in_every_state(cluster, client, scheduler, lost, "theirs")
         with place.engine.connect() as connection:
             submit_all(theirs, connection)
         client.submit_many([Submission(send.call(), key=f"{n}") for n in range(30)])
-        begun = house.begin(worker, *house.claim(scheduler), *idle)
+        begun = cluster.begin(worker, *cluster.claim(scheduler), *idle)
         assert len(begun) >= 30
         held = {(run.key, run.fence) for run in (*begun, running)}
-        house.run(store.compare(worker, held, (), [End(*run, "progress", result="{}") for run in held]))
-        refused = house.run(store.settle([End(*run, "succeeded") for run in held]))
+        cluster.run(store.compare(worker, held, (), [End(*run, "progress", result="{}") for run in held]))
+        refused = cluster.run(store.settle([End(*run, "succeeded") for run in held]))
         assert refused.keys() <= {running.key}
-        for member in (worker, lost):
-            house.run(store.beat(member, {}))
-        house.recover(scheduler)  # the first sweep after a pause declares no member dead
-        assert house.lose(scheduler, lost).requeued == 1
-        house.keep_house()
-        assert house.join("worker")
+        for node in (worker, lost):
+            cluster.run(store.beat(node, {}))
+        cluster.recover(scheduler)  # the first sweep after a pause declares no node dead
+        assert cluster.lose(scheduler, lost).requeued == 1
+        cluster.run_housekeeping()
+        assert cluster.join("worker")
 
     with ThreadPoolExecutor(1) as thread, place.engine.connect() as connection:
         submit_all(keys, connection)
@@ -310,22 +314,22 @@ def test_an_open_transaction_holds_up_no_other_job(place, client, on_conflict):
 
 @on_servers
 def test_a_locked_run_begins_and_ends_once_it_is_free(place):
-    house, table = place.house, "rota.run" if place.engine.name == "postgresql" else "rota_run"
-    scheduler, worker, _, running = house.started()
-    house.submit()
-    (waiting,) = house.claim(scheduler)
+    cluster, table = place.cluster, "rota.run" if place.engine.name == "postgresql" else "rota_run"
+    scheduler, worker, _, running = cluster.started()
+    cluster.submit()
+    (waiting,) = cluster.claim(scheduler)
     ends = [End(running.key, running.fence, "succeeded")]
     with place.engine.connect() as connection:
         connection.execute(sa.text(f"select 1 from {table} for update"))
-        assert house.begins(worker, waiting).refused[RunKey(*waiting[1:3])].locked
-        assert house.run(place.store.settle(ends))[running.key].locked
-    assert house.begin(worker, waiting)
-    assert not house.run(place.store.settle(ends))
+        assert cluster.begins(worker, waiting).refused[RunKey(*waiting[1:3])].locked
+        assert cluster.run(place.store.settle(ends))[running.key].locked
+    assert cluster.begin(worker, waiting)
+    assert not cluster.run(place.store.settle(ends))
 
 
 @on(POSTGRES)
 def test_the_last_step_of_a_transaction_sets_no_savepoint_and_still_creates_a_missing_day(place):
-    *_, run = place.house.started()
+    *_, run = place.cluster.started()
     complete = replace(place.store.settle([End(run.key, run.fence, "succeeded", waits=True)]), last=True)
     for name in place.sql(
         "select inhrelid::regclass::text from pg_inherits where inhparent = 'rota.history'::regclass"
@@ -355,7 +359,7 @@ async def test_a_replace_creates_a_missing_day_of_history(place, client, asyncio
             else:
                 client.submit(send.call(2), key="k", on_conflict="replace", connection=connection)
     assert place.sql(f"select outcome from rota.history where job_id = '{old.id}'") == ["cancelled"]
-    assert place.house.stored() == 1
+    assert place.cluster.stored() == 1
 
 
 def shared_keys(kind, order):
@@ -378,12 +382,12 @@ def test_submits_with_the_same_keys_in_opposite_orders_do_not_deadlock(place, cl
 
     def pausing(jobs, **how):
         def steps():
-            answers = yield from real(jobs, **how).steps()
+            answers = yield from real(jobs, **how).queries()
             with suppress(threading.BrokenBarrierError):
                 both.wait(0.5)
             return answers
 
-        return real(jobs, **how).with_steps(steps)
+        return real(jobs, **how).with_queries(steps)
 
     def submit(order):
         with engine_of(place.url, isolation_level="READ COMMITTED").begin() as connection:
@@ -393,7 +397,7 @@ def test_submits_with_the_same_keys_in_opposite_orders_do_not_deadlock(place, cl
     with ThreadPoolExecutor(2) as threads:
         up, down = threads.map(submit, [(1, 2), (2, 1)])
     assert [client.get(each[0]).job["args"] for each in (up, down)] == [{"n": 1}, {"n": 2}]
-    assert place.house.stored() == (5 if kind == "members" else 3)
+    assert place.cluster.stored() == (5 if kind == "members" else 3)
 
 
 @on(POSTGRES)
@@ -408,4 +412,4 @@ def test_new_keys_do_not_conflict_under_serializable(place, client, how, count):
             client.submit_many(jobs, connection=connection)
         for connection in (a, b, c):
             connection.commit()
-    assert place.house.stored() == 1 + 6 * count
+    assert place.cluster.stored() == 1 + 6 * count

@@ -41,11 +41,11 @@ def singly(monkeypatch):
 @on_every_store
 @pytest.mark.parametrize("order_key", [None, "a"])
 def test_only_a_running_run_gets_its_own_transaction(place, client, singly, order_key):
-    house, running = place.house, client.submit(send.call(), order_key=order_key)
-    scheduler = house.join()
-    house.begin(house.join("worker"), *house.claim(scheduler))
+    cluster, running = place.cluster, client.submit(send.call(), order_key=order_key)
+    scheduler = cluster.join()
+    cluster.begin(cluster.join("worker"), *cluster.claim(scheduler))
     jobs = client.submit_many(Submission(send.call(n), after(3600 * (n % 2)), order_key=order_key) for n in range(20))
-    house.claim(scheduler)
+    cluster.claim(scheduler)
     jobs.append(client.submit(send.call(), every("1h")))
     other = client.submit(report.call(), after("1h"))
     assert len(client.cancel(handler="send", schedules=True, dry_run=True).targets) == 22
@@ -109,7 +109,7 @@ def test_a_locked_job_of_a_line_is_cancelled_before_the_first_one(place, client,
 @on_every_store
 def test_the_idle_members_of_a_job_end_together(place, client, monkeypatch):
     batch = client.submit(report.call(), needs=[(send.call(n), after(3600 * (n % 2))) for n in range(20)])
-    place.house.claim(place.house.join())
+    place.cluster.claim(place.cluster.join())
     singly, change = [], client.store.change
     monkeypatch.setattr(client.store, "change", lambda target, how: singly.append(target) or change(target, how))
     done = client.cancel(batch, members=True)

@@ -153,9 +153,9 @@ async def test_a_job_exists_if_and_only_if_the_transaction_commits(place, driver
         for end, stored in ((app.rollback, (0, [])), (app.commit, (1, [1]))):
             await app("submit", send.call())
             await done(app.execute("insert into charge (id) values (1)"))
-            assert place.house.stored() == 0
+            assert place.cluster.stored() == 0
             await done(end())
-            assert (place.house.stored(), place.charges()) == stored
+            assert (place.cluster.stored(), place.charges()) == stored
 
 
 @on_drivers()
@@ -171,7 +171,7 @@ async def test_every_option_stores_what_the_client_itself_stores(place, driver, 
 
     def stored(refs):
         fields = ("args", "queue", "tenant", "schedule", "policy", "scheduled_for", "next_run_at")
-        rows = {row["id"]: row for row in place.house.find("job")}
+        rows = {row["id"]: row for row in place.cluster.find("job")}
         return [[rows[ref.id][name] for name in fields] for ref in refs]
 
     async with calling(place, driver) as app:
@@ -195,17 +195,20 @@ async def test_a_conflict_leaves_the_transaction_usable_and_a_replace_takes_the_
             await app("submit", send.call(2), key="k")
         new = await app("submit", send.call(2), key="k", on_conflict="replace")
         await done(app.commit())
-    assert (place.house.outcomes(old.id), [row["id"] for row in place.house.find("job")]) == (["cancelled"], [new.id])
+    assert (place.cluster.outcomes(old.id), [row["id"] for row in place.cluster.find("job")]) == (
+        ["cancelled"],
+        [new.id],
+    )
 
 
 @on_drivers()
 async def test_an_update_takes_effect_with_the_commit_and_changes_nothing_else(place, driver, client):
     once = client.submit(send.call(VALUE), after("1h"), retry={"attempts": 3})
     hourly = client.submit(send.call(), every("1h"), name="hourly")
-    before = place.house.find("job")
+    before = place.cluster.find("job")
     async with calling(place, driver) as app:
         for end in (app.rollback, app.commit):
-            assert place.house.find("job") == before
+            assert place.cluster.find("job") == before
             for name, value in SETTINGS.items() if place.engine.name == "postgresql" else ():
                 await done(app.execute(f"set {name} = '{value}'"))
             edited = await app("update", once.id, at(LATER), queue="other", reason=TEXT[:20])
@@ -213,21 +216,21 @@ async def test_an_update_takes_effect_with_the_commit_and_changes_nothing_else(p
             with pytest.raises(Conflict):
                 await app("update", "hourly", args={}, version=1)
             await done(end())
-    rows = {row["id"]: row for row in place.house.find("job")}
+    rows = {row["id"]: row for row in place.cluster.find("job")}
     args = next(row["args"] for row in before if row["id"] == once.id)
     assert rows[once.id]["args"] == rows[hourly.id]["args"] == args
     assert datetime.fromisoformat(rows[once.id]["scheduled_for"]) == datetime.fromisoformat(edited.next) == LATER
-    assert [run["scheduled_for"] for run in place.house.find("run")] == [extra.run]
+    assert [run["scheduled_for"] for run in place.cluster.find("run")] == [extra.run]
 
 
 @on_drivers()
 async def test_a_cancel_takes_effect_with_the_commit(place, driver, client):
     claimed = client.submit(send.call("claimed"))
-    place.house.claim(place.house.join())
+    place.cluster.claim(place.cluster.join())
     keyed, _, kept = (client.submit(send.call(name), after("1h"), key=name) for name in ("keyed", TEXT[:9], "kept"))
     async with calling(place, driver) as app:
         for end in (app.rollback, app.commit):
-            assert (place.house.stored(), place.house.outcomes(claimed.id)) == (3, [])
+            assert (place.cluster.stored(), place.cluster.outcomes(claimed.id)) == (3, [])
             await app("submit", send.call(TEXT[:9]), after("1h"))
             assert (await app("cancel", "kept", dry_run=True)).job
             assert (await app("cancel", "keyed")).job
@@ -237,8 +240,8 @@ async def test_a_cancel_takes_effect_with_the_commit(place, driver, client):
             with pytest.raises(NotFound):
                 await app("cancel", "unknown")
             await done(end())
-    assert [row["id"] for row in place.house.find("job")] == [kept.id]
-    assert place.house.outcomes(keyed.id) == place.house.outcomes(claimed.id) == ["cancelled"]
+    assert [row["id"] for row in place.cluster.find("job")] == [kept.id]
+    assert place.cluster.outcomes(keyed.id) == place.cluster.outcomes(claimed.id) == ["cancelled"]
 
 
 @on_postgres
@@ -278,7 +281,7 @@ async def test_a_cancel_creates_a_missing_day_of_history(place, driver, client):
     async with calling(place, driver) as app:
         await app("cancel", job.id)
         await done(app.commit())
-    assert place.house.outcomes(job.id) == ["cancelled"]
+    assert place.cluster.outcomes(job.id) == ["cancelled"]
 
 
 @on(POSTGRES)
@@ -296,15 +299,15 @@ def test_an_update_tells_the_schedulers_from_which_time_to_read(place, client):
 
 @on(POSTGRES)
 def test_an_extra_run_that_commits_after_minutes_is_recovered_from_a_lost_worker(place, client):
-    house = place.house
+    cluster = place.cluster
     client.submit(send.call(), every("1h"), name="hourly")
     with place.engine.begin() as connection:
         client.update("hourly", run_now=True, connection=connection)
         connection.execute(sa.text("update rota.run set claimed_at = claimed_at - interval '10 min'"))
         place.sql("update rota.duty set low = now() - interval '5 min' where name = 'recovery'")
-    worker = house.join("worker")
-    assert house.begin(worker, *house.claim(scheduler := house.join()))
-    assert house.lose(scheduler, worker).requeued == 1
+    worker = cluster.join("worker")
+    assert cluster.begin(worker, *cluster.claim(scheduler := cluster.join()))
+    assert cluster.lose(scheduler, worker).requeued == 1
 
 
 @on_every_store
@@ -313,9 +316,9 @@ def test_an_extra_run_that_commits_after_minutes_is_recovered_from_a_lost_worker
 def test_jobs_whose_keys_are_reserved_first_are_stored_in_a_new_queue(place, on_conflict, repeated):
     jobs = [new_job(send.call(), after("1h"), key=key, queue="new", on_conflict=on_conflict) for key in "ab"]
     jobs.append(new_job(send.call(), after("1h"), key="c", on_conflict="keep"))
-    refs = place.house.run(submit_jobs(place.store, jobs, repeated=repeated))
+    refs = place.cluster.run(submit_jobs(place.store, jobs, repeated=repeated))
     assert [(ref.id, ref.duplicate) for ref in refs] == [(job.id, False) for job in jobs]
-    assert place.house.stored() == 3
+    assert place.cluster.stored() == 3
 
 
 @on(POSTGRES)
@@ -338,11 +341,11 @@ def test_changes_see_what_has_happened_since_the_snapshot_and_lock_no_gap(place,
     with place.engine.begin() as connection:
         connection.execute(sa.text("select * from charge"))
         client.pause(paused.id)
-        place.house.claim(place.house.join())
+        place.cluster.claim(place.cluster.join())
         client.update(paused.id, at(LATER), connection=connection)
         assert client.cancel(claimed.id, connection=connection).runs == 1
         client.submit(send.call(), after("1h"))
-    assert [row["paused"] for row in place.house.find("job") if row["id"] == paused.id] == [True]
+    assert [row["paused"] for row in place.cluster.find("job") if row["id"] == paused.id] == [True]
 
 
 @on(POSTGRES)
@@ -363,10 +366,10 @@ async def test_connections_outside_a_transaction_are_refused(place, client):
         connection.autocommit = True
         with pytest.raises(UsageError, match="`with connection:`"):
             client.submit(send.call(), connection=connection)
-        assert place.house.stored() == 0
+        assert place.cluster.stored() == 0
         with connection:
             client.submit(send.call(), connection=connection)
-    assert place.house.stored() == 1
+    assert place.cluster.stored() == 1
 
 
 @on(POSTGRES)

@@ -35,73 +35,73 @@ def waits(store_url):
     until(lambda: "rota-wait" not in {thread.name for thread in threading.enumerate()})
 
 
-def end(house, run, kind="succeeded", **more):
-    house.run(house.store.settle([End(run.key, run.fence, kind, **more)]))
+def end(cluster, run, kind="succeeded", **more):
+    cluster.run(cluster.store.settle([End(run.key, run.fence, kind, **more)]))
 
 
 @pytest.mark.parametrize("how", ["dead", "cancel"])
-def test_a_caller_hears_of_a_failure(house, waits, how):
-    run = house.started()[-1] if how == "dead" else None
-    job = run.key.job_id if run else house.submit()[0].id
+def test_a_caller_hears_of_a_failure(cluster, waits, how):
+    run = cluster.started()[-1] if how == "dead" else None
+    job = run.key.job_id if run else cluster.submit()[0].id
     waiting = waits(job)
-    until(lambda: house.sql(WATCHERS))
-    end(house, run, "dead") if run else house.cancel(job)
+    until(lambda: cluster.sql(WATCHERS))
+    end(cluster, run, "dead") if run else cluster.cancel(job)
     assert isinstance(waiting.exception(BOUND), RunFailed)
-    until(lambda: not house.sql(WATCHERS))
+    until(lambda: not cluster.sql(WATCHERS))
 
 
-def test_two_callers_hear_of_a_result(house, waits):
-    *_, run = house.started()
+def test_two_callers_hear_of_a_result(cluster, waits):
+    *_, run = cluster.started()
     waiting = [waits(run.key.job_id) for _ in range(2)]
-    until(lambda: house.sql(WATCHERS))
-    end(house, run, result="7")
+    until(lambda: cluster.sql(WATCHERS))
+    end(cluster, run, result="7")
     assert [each.result(BOUND) for each in waiting] == [7, 7]
 
 
-def test_a_caller_that_comes_after_the_notification_looks_again(house):
-    *_, run = house.started()
+def test_a_caller_that_comes_after_the_notification_looks_again(cluster):
+    *_, run = cluster.started()
     first, second = threading.Event(), threading.Event()
-    with closing(house.store.end_watcher()) as watcher, watcher.watching(run.key.job_id, first.set):
+    with closing(cluster.store.end_watcher()) as watcher, watcher.watching(run.key.job_id, first.set):
         assert first.wait(BOUND)
         with watcher.watching(run.key.job_id, second.set):
             assert second.wait(BOUND)
 
 
-def test_a_caller_hears_again_after_its_connection_is_lost(house, waits):
-    *_, run = house.started()
+def test_a_caller_hears_again_after_its_connection_is_lost(cluster, waits):
+    *_, run = cluster.started()
     waiting = waits(run.key.job_id)
-    ((pid,),) = until(lambda: house.sql(WATCHERS))
-    house.sql("select pg_terminate_backend(%s)", pid)
-    end(house, run, result="7")
+    ((pid,),) = until(lambda: cluster.sql(WATCHERS))
+    cluster.sql("select pg_terminate_backend(%s)", pid)
+    end(cluster, run, result="7")
     assert waiting.result(BOUND) == 7
 
 
-async def test_tasks_share_one_connection_and_further_jobs_move_up(house, store_url, monkeypatch):
+async def test_tasks_share_one_connection_and_further_jobs_move_up(cluster, store_url, monkeypatch):
     monkeypatch.setattr(watch_ends, "MOST_JOBS", 2)
-    runs = [house.started()[-1] for _ in range(5)]
+    runs = [cluster.started()[-1] for _ in range(5)]
     async with AsyncClient.open(store_url) as client:
         waiting = asyncio.gather(*(client.wait(run.key.job_id) for run in runs))
-        await until_async(lambda: len(house.sql(WATCHERS)) == 2)
-        assert len(set(house.sql(WATCHERS))) == 1
+        await until_async(lambda: len(cluster.sql(WATCHERS)) == 2)
+        assert len(set(cluster.sql(WATCHERS))) == 1
         for n, run in enumerate(runs):
-            end(house, run, result=str(n))
+            end(cluster, run, result=str(n))
             await asyncio.sleep(0)
         assert await waiting == [0, 1, 2, 3, 4]
 
 
-async def test_a_cancelled_task_watches_no_more(house, store_url):
+async def test_a_cancelled_task_watches_no_more(cluster, store_url):
     async with AsyncClient.open(store_url) as client:
-        task = asyncio.create_task(client.wait(house.submit()[0].id))
-        await until_async(lambda: house.sql(WATCHERS))
+        task = asyncio.create_task(client.wait(cluster.submit()[0].id))
+        await until_async(lambda: cluster.sql(WATCHERS))
         task.cancel()
-        await until_async(lambda: not house.sql(WATCHERS))
+        await until_async(lambda: not cluster.sql(WATCHERS))
 
 
-def test_the_end_of_a_job_that_nobody_waits_for_notifies_nobody(house, store_url):
-    *_, run = house.started()
+def test_the_end_of_a_job_that_nobody_waits_for_notifies_nobody(cluster, store_url):
+    *_, run = cluster.started()
     with psycopg.connect(store_url, autocommit=True) as connection:
         connection.execute(f'listen "rota_{run.key.job_id}"; listen later')
-        end(house, run)
-        house.sql("notify later")
+        end(cluster, run)
+        cluster.sql("notify later")
         assert [note.channel for note in connection.notifies(stop_after=1)] == ["later"]
-    assert house.sql(WATCHERS.replace("ShareLock", "ExclusiveLock")) == []
+    assert cluster.sql(WATCHERS.replace("ShareLock", "ExclusiveLock")) == []

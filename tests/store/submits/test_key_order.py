@@ -140,7 +140,7 @@ def test_a_connection_that_returns_json_as_text_gets_it_in_order(shop):
     settle(shop)
     with psycopg.connect(shop.place.url) as connection:
         connection.adapters.register_loader("jsonb", TextLoader)  # as Django does
-        steps = shop.client.store.find("history", Filter(job=job.id)).steps()
+        steps = shop.client.store.find("history", Filter(job=job.id)).queries()
         with pytest.raises(StopIteration) as end:  # noqa: PT012 - it drives the steps
             rows = None
             while query := steps.send(rows):

@@ -33,55 +33,55 @@ def client(place):
         yield client
 
 
-def end_all(house, kind):
-    worker = house.join("worker")
-    for dispatch in house.claim(house.join()):
-        (run,) = house.begin(worker, dispatch)
-        house.run(house.store.settle([End(run.key, run.fence, kind, reason="over")]))
+def end_all(cluster, kind):
+    worker = cluster.join("worker")
+    for dispatch in cluster.claim(cluster.join()):
+        (run,) = cluster.begin(worker, dispatch)
+        cluster.run(cluster.store.settle([End(run.key, run.fence, kind, reason="over")]))
 
 
 @on_every_store
 @pytest.mark.parametrize("text", [NOISE[: LARGE + 1], "x" * (LARGE + 1)], ids=["noise", "compressible"])
 def test_large_runs_begin_only_in_a_small_batch_and_hold_up_no_others(place, client, text):
-    house = place.house
+    cluster = place.cluster
     small, *large = client.submit_many([call(0, ""), *(call(n, text) for n in range(FEW + 1))])
-    worker, dispatches = house.join("worker"), house.claim(house.join())
-    begins = house.begins(worker, *dispatches)
+    worker, dispatches = cluster.join("worker"), cluster.claim(cluster.join())
+    begins = cluster.begins(worker, *dispatches)
     assert [run.key.job_id for run in begins.begun] == [small.id]
     assert {key.job_id for key, run in begins.refused.items() if run.large} == {ref.id for ref in large}
     few = [each for each in dispatches if each.job_id != small.id][:FEW]
-    assert [json.loads(run.args)["text"] for run in house.begin(worker, *few)] == [text] * FEW
+    assert [json.loads(run.args)["text"] for run in cluster.begin(worker, *few)] == [text] * FEW
 
 
 @on_every_store
 def test_a_run_keeps_them_when_its_worker_is_lost(place, client):
-    house, scheduler, worker = place.house, place.house.join(), place.house.join("worker")
+    cluster, scheduler, worker = place.cluster, place.cluster.join(), place.cluster.join("worker")
     client.submit(call(1))
-    house.begin(worker, *house.claim(scheduler))
-    house.lose(scheduler, worker)
-    (run,) = house.begin(house.join("worker"), *house.claim(scheduler))
+    cluster.begin(worker, *cluster.claim(scheduler))
+    cluster.lose(scheduler, worker)
+    (run,) = cluster.begin(cluster.join("worker"), *cluster.claim(scheduler))
     assert (run.losses, json.loads(run.args)) == (1, call(1).args)
 
 
 @on_every_store
 def test_a_claim_copies_a_bounded_amount_and_the_next_ones_take_the_rest(place, client):
-    house, number = place.house, 18 if place.url.startswith("postgres") else FEW + 1
+    cluster, number = place.cluster, 18 if place.url.startswith("postgres") else FEW + 1
     text = NOISE[: ARGS_LIMIT - 100 if number == 18 else LARGE + 1]
     client.submit_many(call(n, text) for n in range(number))
-    scheduler = house.join()
-    house.bed.wake()
-    first = house.run(house.scheduling.claim(scheduler, (), 500)).dispatches
+    scheduler = cluster.join()
+    cluster.testbed.wake()
+    first = cluster.run(cluster.scheduling.claim(scheduler, (), 500)).dispatches
     assert 0 < len(first) < number
-    assert len(first) + len(house.claim(scheduler)) == number
+    assert len(first) + len(cluster.claim(scheduler)) == number
 
 
 @on_every_store
 async def test_a_page_leaves_them_out_and_a_client_reads_them_row_by_row(place, client):
-    house, calls = place.house, [call(0, ""), call(1), call(2)]
+    cluster, calls = place.cluster, [call(0, ""), call(1), call(2)]
     refs, wanted = client.submit_many(calls), [each.args for each in calls]
 
     def check(kind, rows):
-        assert [row["args"] for row in house.find(kind)].count(LEFT_OUT) == 2
+        assert [row["args"] for row in cluster.find(kind)].count(LEFT_OUT) == 2
         assert sorted((row["args"] for row in rows()), key=lambda args: args["n"]) == wanted
         assert [row["args"] for row in rows(arg={"n": "2"})] == wanted[2:]
         view = client.get(refs[1].id)
@@ -90,10 +90,10 @@ async def test_a_page_leaves_them_out_and_a_client_reads_them_row_by_row(place, 
     check("job", client.jobs)
     async with AsyncClient(place.store, timeout=60) as other:
         assert LEFT_OUT not in [row["args"] async for row in other.jobs()]
-    end_all(house, "dead")
+    end_all(cluster, "dead")
     check("dead", client.dead)
     client.discard(queue="mail")
-    day = house.find("history")[0]["ended_at"][:10]
+    day = cluster.find("history")[0]["ended_at"][:10]
     check("history", lambda **which: client.runs(history=True, **which))
     assert all(row["args"] in wanted for row in client.runs(day=day))
     assert Reader(place.store).brief, "the console's lists leave them out"
@@ -105,7 +105,7 @@ async def test_a_page_leaves_them_out_and_a_client_reads_them_row_by_row(place, 
 @pytest.mark.parametrize("named", [False, True])
 def test_a_redrive_takes_all_runs_and_keeps_no_second_copy(place, client, named):
     refs = client.submit_many(call(n) for n in range(FEW + 2))
-    end_all(place.house, "dead")
+    end_all(place.cluster, "dead")
     done = client.redrive(*[ref.id for ref in refs] * named, set_arg={"n": 9}, **({} if named else {"queue": "mail"}))
     assert (len(done.runs), done.left) == (len(refs), {})
     runs = list(client.runs())
@@ -140,7 +140,7 @@ def test_the_death_of_a_run_with_the_largest_arguments_is_reported(place, client
     with monkeypatch.context() as patch:
         patch.setenv("ROTA_MAX_ARGS", "16MiB")
         client.submit(send.call(text=(text := "x" * (HIGHEST_LIMIT - 11))))
-    end_all(place.house, "dead")
+    end_all(place.cluster, "dead")
     (job,) = client.jobs()
     assert job["args"]["dead"]["args"] == {"text": text}
 

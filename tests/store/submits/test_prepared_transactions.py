@@ -49,9 +49,9 @@ def store_url(tmp_path_factory):
 
 
 @pytest.fixture
-def client(house):
-    house.run(house.store.announce([HandlerRow("send", "shop", "mail", {}, {})], ["mail"]))
-    with closing(Client(house.store)) as client:
+def client(cluster):
+    cluster.run(cluster.store.announce([HandlerRow("send", "shop", "mail", {}, {})], ["mail"]))
+    with closing(Client(cluster.store)) as client:
         yield client
 
 
@@ -64,15 +64,15 @@ def waiting_for(store_url, job):
         yield ear
 
 
-def job_in(state, house, client, key):
+def job_in(state, cluster, client, key):
     """Submits a job, and another one behind it in its order key."""
     job = client.submit(SEND, Once(after=60 * (state == "future")), key=key, order_key=key)
     client.submit(SEND, order_key=key)
     if state != "future":
-        (dispatch,) = (each for each in house.claim(house.join()) if each.job_id == job.id)
-        (run,) = house.begin(house.join("worker"), dispatch)
+        (dispatch,) = (each for each in cluster.claim(cluster.join()) if each.job_id == job.id)
+        (run,) = cluster.begin(cluster.join("worker"), dispatch)
         if state == "retrying":
-            house.run(house.store.settle([End(run.key, run.fence, "retry", "no", seconds=60)]))
+            cluster.run(cluster.store.settle([End(run.key, run.fence, "retry", "no", seconds=60)]))
     return job
 
 
@@ -82,29 +82,29 @@ def job_in(state, house, client, key):
     [(change, "future") for change in changes(*[None] * 4)]
     + [(change, state) for change in ("cancel", "replace", "signal") for state in ("running", "retrying")],
 )
-def test_a_transaction_can_be_prepared(house, client, store_url, change, state, strings):
-    job = job_in(state, house, client, key := f"{change} {state} {strings}")
+def test_a_transaction_can_be_prepared(cluster, client, store_url, change, state, strings):
+    job = job_in(state, cluster, client, key := f"{change} {state} {strings}")
     options = f"-c standard_conforming_strings={strings}"
     with waiting_for(store_url, job), closing(psycopg.connect(store_url, options=options)) as db:
         db.tpc_begin(key)
         changes(client, job, key, db)[change]()
         db.tpc_prepare()
-        assert house.sql("select gid from pg_prepared_xacts") == [(key,)]
+        assert cluster.sql("select gid from pg_prepared_xacts") == [(key,)]
         db.tpc_commit()
 
 
-def test_the_words_of_the_statement_may_have_comments_between_them(house, client, store_url):
+def test_the_words_of_the_statement_may_have_comments_between_them(cluster, client, store_url):
     with psycopg.connect(store_url) as db:
         db.execute("set constraints all immediate")
         client.submit(SEND, connection=db)
         db.execute("set constraints all immediate")
         db.execute("-- a comment\nprepare /* another */ transaction 'own'")
-    assert house.sql("select gid from pg_prepared_xacts") == [("own",)]
-    house.sql("commit prepared 'own'")
+    assert cluster.sql("select gid from pg_prepared_xacts") == [("own",)]
+    cluster.sql("commit prepared 'own'")
 
 
-def test_a_cancel_that_simply_commits_still_wakes_a_waiting_client(house, client, store_url):
-    job = job_in("retrying", house, client, "plain")
+def test_a_cancel_that_simply_commits_still_wakes_a_waiting_client(cluster, client, store_url):
+    job = job_in("retrying", cluster, client, "plain")
     with waiting_for(store_url, job) as ear:
         with psycopg.connect(store_url) as db:
             client.cancel(job, connection=db)

@@ -15,20 +15,20 @@ pytestmark = pytest.mark.tier("core")
 
 @on_every_store
 async def test_a_receipt_holds_until_a_snooze_and_lasts_as_long_as_its_run_but_not_its_schedule(place):
-    worker, house = Worker(place), place.house
+    worker, cluster = Worker(place), place.cluster
     assert not worker.running.done()
-    house.submit(house.job(when=every(3600), name="hourly"))
-    house.bed.pass_time(3601)
-    scheduler = house.join()
-    (run,) = house.begin(house.join("worker"), *house.claim(scheduler))
+    cluster.submit(cluster.job(when=every(3600), name="hourly"))
+    cluster.testbed.pass_time(3601)
+    scheduler = cluster.join()
+    (run,) = cluster.begin(cluster.join("worker"), *cluster.claim(scheduler))
 
     def submit():
         ctx = worker.context(run._replace(returned=True))
         return ctx, [ref.id for ref in ctx.submit_many([(send.call(1), after("300d"))] * 2)]
 
     async def pass_a_week():
-        house.bed.pass_time(KEY_SECONDS + KEY_RECHECK_SECONDS + 1)
-        await asyncio.to_thread(house.keep_house)
+        cluster.testbed.pass_time(KEY_SECONDS + KEY_RECHECK_SECONDS + 1)
+        await asyncio.to_thread(cluster.run_housekeeping)
 
     def receipts():
         return place.sql(f"select count(*) from {'rota.key' if place.store.dialect == 'postgresql' else 'rota_key'}")
@@ -39,6 +39,6 @@ async def test_a_receipt_holds_until_a_snooze_and_lasts_as_long_as_its_run_but_n
     _, second = submit()
     await pass_a_week()
     assert (set(first) & set(second), submit()[1], receipts()) == (set(), second, [5])
-    house.run(house.store.settle([End(run.key, run.fence, "succeeded")]))
+    cluster.run(cluster.store.settle([End(run.key, run.fence, "succeeded")]))
     await pass_a_week()
     assert receipts() == [0]

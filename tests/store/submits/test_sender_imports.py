@@ -23,7 +23,7 @@ NOT_NEEDED = {
     "difflib",
     "rota.cli",
     "rota.workers",
-    *(f"rota.sched.{name}" for name in ("apps", "broker", "gateway", "member", "scheduler", "store.sql")),
+    *(f"rota.sched.{name}" for name in ("apps", "broker", "gateway", "node", "scheduler", "store.sql")),
     *(f"rota.sched.client.{name}" for name in ("apply", "backfill", "cancel", "explain", "redrive", "retry")),
 }
 ON_FIRST_USE = {
@@ -40,11 +40,11 @@ ON_FIRST_USE = {
     }.items()
     for name in names.split()
 }
-MEMBER = """
+NODE = """
 import sys
 from rota.sched.client.default import use_store
 from rota.sched.store import open_store
-from rota.sched.store.member_links import MemberLinks
+from rota.sched.store.node_connections import NodeConnections
 
 store = open_store(sys.argv[1])
 {start}
@@ -62,6 +62,6 @@ def test_a_submit_to_postgres_imports_only_what_it_needs(store_url):
     assert not (NOT_NEEDED | ON_FIRST_USE) & modules_of(SENDER, store_url)
 
 
-@pytest.mark.parametrize("start", ["MemberLinks(store, 'scheduler')", "use_store(sys.argv[1])"])
-def test_a_member_and_a_child_of_a_worker_import_the_rest_at_their_start(store_url, start):
-    assert not ON_FIRST_USE - modules_of(MEMBER.format(start=start), store_url)
+@pytest.mark.parametrize("start", ["NodeConnections(store, 'scheduler')", "use_store(sys.argv[1])"])
+def test_a_node_and_a_child_of_a_worker_import_the_rest_at_their_start(store_url, start):
+    assert not ON_FIRST_USE - modules_of(NODE.format(start=start), store_url)

@@ -13,8 +13,8 @@ from rota import AsyncClient, Client, Conflict, Unreachable
 from rota.sched.client import shared_commits
 from rota.sched.client.default import Clients
 from rota.sched.model.job import Call
-from rota.sched.store import shared_links
-from rota.sched.store.shared_links import MOST_LINKS, still_waiting
+from rota.sched.store import shared_connections
+from rota.sched.store.shared_connections import MOST_CONNECTIONS, still_waiting
 from rota.sched.store.transaction import transaction
 
 from tests.store.stores import POSTGRES, on, on_servers
@@ -111,14 +111,14 @@ async def test_a_key_that_a_user_holds_delays_only_its_own_sender_of_a_shared_co
 @pytest.mark.parametrize("error", [Unreachable("the answer is lost"), asyncio.CancelledError()], ids=["lost", "cancel"])
 async def test_a_shared_commit_without_an_answer_stores_each_job_once(place, monkeypatch, error):
     async with AsyncClient(place.store) as client:
-        run = client._link.run
+        run = client._connection.run
 
         async def without_answer(txn):
-            monkeypatch.setattr(client._link, "run", run)
+            monkeypatch.setattr(client._connection, "run", run)
             await run(txn)
             raise error
 
-        monkeypatch.setattr(client._link, "run", without_answer)
+        monkeypatch.setattr(client._connection, "run", without_answer)
         _, *others = await asyncio.gather(*await in_one_commit(client, *[(CALL, {})] * 3), return_exceptions=True)
     assert len(stored := place.sql("select id::text from rota.job")) == 3
     assert len({each.id for each in others} & set(stored)) == 2
@@ -137,13 +137,13 @@ async def test_a_sender_that_is_cancelled_in_the_line_stores_nothing_and_holds_u
 @pytest.mark.parametrize("kind", ["tasks", "tasks of the default client"])
 @pytest.mark.tier("rest")
 async def test_more_senders_of_a_held_key_than_there_are_connections_hold_up_nobody(place, kind, monkeypatch):
-    met, limited = [], shared_links.LockedError
-    monkeypatch.setattr(shared_links, "LockedError", lambda text: met.append(text) or limited(text))
+    met, limited = [], shared_connections.LockedError
+    monkeypatch.setattr(shared_connections, "LockedError", lambda text: met.append(text) or limited(text))
     with closing(Client(place.store)) as blocking, place.engine.connect() as user:
         awaited = AsyncClient(place.store) if kind == "tasks" else Clients.of(blocking).awaited
         blocking.submit(CALL, key="held", connection=user)
-        clicks = [asyncio.create_task(awaited.submit(CALL, key="held")) for _ in range(MOST_LINKS + 2)]
-        await until_async(lambda: len(met) > MOST_LINKS)
+        clicks = [asyncio.create_task(awaited.submit(CALL, key="held")) for _ in range(MOST_CONNECTIONS + 2)]
+        await until_async(lambda: len(met) > MOST_CONNECTIONS)
         assert not (await awaited.submit(CALL, key="free")).duplicate
         assert not any(each.done() for each in clicks)
         user.commit()
@@ -193,26 +193,26 @@ async def test_a_task_does_not_wait_for_the_leader_of_another_event_loop(place):
 @pytest.mark.tier("rest")
 def test_an_error_in_a_later_batch_says_that_the_earlier_ones_are_stored(place, monkeypatch):
     with closing(Client(place.store)) as client:
-        run = client._link.run
+        run = client._connection.run
 
         def only_once(txn):
-            monkeypatch.setattr(client._link, "run", Mock(side_effect=still_waiting()))
+            monkeypatch.setattr(client._connection, "run", Mock(side_effect=still_waiting()))
             return run(txn)
 
-        monkeypatch.setattr(client._link, "run", only_once)
+        monkeypatch.setattr(client._connection, "run", only_once)
         with pytest.raises(Unreachable, match="the first 1,000 jobs are stored") as raised:
             client.submit_many([CALL] * 1001)
     assert raised.value.unknown
 
 
 @on(POSTGRES)
-def test_a_link_keeps_its_connection_after_it_has_met_a_lock(place):
-    with closing(place.store.link("client")) as link, place.engine.connect() as user:
-        before = link.connection()
+def test_a_connection_keeps_its_connection_after_it_has_met_a_lock(place):
+    with closing(place.store.connection("client")) as connection, place.engine.connect() as user:
+        before = connection.driver_connection()
         user.exec_driver_sql("lock table rota.queue")
         with pytest.raises(Unreachable):
-            link.run(place.store.without_lock_waits(place.store.status()))
-        assert link.connection() is before
+            connection.run(place.store.without_lock_waits(place.store.status()))
+        assert connection.driver_connection() is before
 
 
 @on_servers

@@ -85,7 +85,7 @@ def test_a_batch_of_which_a_part_is_stored_already_names_the_duplicates(client, 
 def test_a_submit_is_one_statement_with_a_plan_that_postgres_keeps(client, db, size, own_transaction):
     for _ in range(15):
         jobs = [new_job(CALL, Once()) for _ in range(size)]
-        drive(db, client.store.submit(jobs, own_transaction=own_transaction).steps())
+        drive(db, client.store.submit(jobs, own_transaction=own_transaction).queries())
     assert db.execute("select generic_plans > 0 from pg_prepared_statements").fetchall() == [(True,)]
 
 

@@ -49,13 +49,13 @@ def submit(db, handler="shop.send", args=None, **more):
     [(None, {}), (at(NINE), {"at": NINE}), (after("80s"), {"after": "80 s"}), (after(0.25), {"after": "0.25 s"})],
 )
 @pytest.mark.parametrize("more", [{}, {"tenant": "acme", "queue": "shop"}])
-def test_a_row_from_sql_equals_a_row_from_the_client(client, db, house, when, moment, more):
+def test_a_row_from_sql_equals_a_row_from_the_client(client, db, cluster, when, moment, more):
     ids = [
         submit(db, args=ARGS, key="sql", **moment, **more),
         client.submit(Call("send", ARGS, "mail"), *[when] * (when is not None), key="python", **more).id,
     ]
     assert ids[0][14] == ids[1][14] == "7"  # the version of the id
-    with psycopg.connect(house.bed.url, row_factory=dict_row) as rows:
+    with psycopg.connect(cluster.testbed.url, row_factory=dict_row) as rows:
         jobs = [rows.execute("select * from rota.job where id = %s", [job]).fetchone() for job in ids]
         keys = [rows.execute("select * from rota.key where job_id = %s", [job]).fetchone() for job in ids]
     for job, key in zip(jobs, keys, strict=True):
@@ -71,11 +71,11 @@ def test_a_row_from_sql_equals_a_row_from_the_client(client, db, house, when, mo
 
 
 @pytest.mark.parametrize("zone", ["UTC", "Europe/Berlin"])
-def test_a_delay_follows_the_calendar_as_in_postgres(client, db, house, zone):
+def test_a_delay_follows_the_calendar_as_in_postgres(client, db, cluster, zone):
     delays = ["1 month", "2 months", "6 months", "1 year", "1 month 3 days 2 hours", "200 days"]
     db.execute(f"set time zone '{zone}'")
     jobs = [submit(db, after=delay) for delay in delays]
-    with psycopg.connect(house.bed.url) as rows:
+    with psycopg.connect(cluster.testbed.url) as rows:
         rows.execute(f"set time zone '{zone}'")
         for job, delay in zip(jobs, delays, strict=True):
             sql = "select scheduled_for, created_at + %s::interval from rota.job where id = %s"
@@ -107,26 +107,26 @@ def test_priority_deadline_and_on_late_are_as_from_the_client(client, db, of_han
             submit(db, "pay", **{name: wrong})
 
 
-def test_a_key_holds_until_seven_days_after_its_job_has_ended(client, db, house):
+def test_a_key_holds_until_seven_days_after_its_job_has_ended(client, db, cluster):
     job = submit(db, key="k", after="30 days")
-    house.bed.pass_time(8 * 86_400)
+    cluster.testbed.pass_time(8 * 86_400)
     assert submit(db, key="k", after="30 days") == job
     client.cancel(job)
-    house.bed.pass_time(6 * 86_400)
+    cluster.testbed.pass_time(6 * 86_400)
     with pytest.raises(psycopg.errors.UniqueViolation, match="which was cancelled"):
         submit(db, key="k", after="30 days")
-    house.bed.pass_time(86_401)
+    cluster.testbed.pass_time(86_401)
     assert submit(db, key="k", after="30 days") != job
 
 
-def test_concurrent_submits_with_one_key_store_one_job(client, db, house, store_url):
+def test_concurrent_submits_with_one_key_store_one_job(client, db, cluster, store_url):
     def go(_):
         with psycopg.connect(store_url) as connection:
             return submit(connection, key="k")
 
     with ThreadPoolExecutor(8) as threads:
         assert len(set(threads.map(go, range(8)))) == 1
-    assert house.stored() == 1
+    assert cluster.stored() == 1
 
 
 @pytest.mark.parametrize(
@@ -149,10 +149,10 @@ def test_concurrent_submits_with_one_key_store_one_job(client, db, house, store_
         ({"after": "1 s", "at": NINE}, "give one of them"),
     ],
 )
-def test_an_invalid_submit_fails_with_a_remedy(db, house, more, message):
+def test_an_invalid_submit_fails_with_a_remedy(db, cluster, more, message):
     with pytest.raises(psycopg.Error, match=message):
         submit(db, **more)
-    assert house.stored() == 0
+    assert cluster.stored() == 0
 
 
 @pytest.mark.parametrize(("setting", "limit"), [("", ARGS_LIMIT), ("2MiB", 2 * ARGS_LIMIT), ("1GB", HIGHEST_LIMIT)])
@@ -166,20 +166,20 @@ def test_arguments_of_exactly_the_longest_size_are_accepted(db, setting, limit):
         submit(db, args=args)
 
 
-def test_a_trigger_submits_a_job_if_its_transaction_commits(client, house, store_url):
-    house.sql("create table public.purchase (id integer)")
-    house.sql("""create function public.bill() returns trigger language plpgsql as $$ begin
+def test_a_trigger_submits_a_job_if_its_transaction_commits(client, cluster, store_url):
+    cluster.sql("create table public.purchase (id integer)")
+    cluster.sql("""create function public.bill() returns trigger language plpgsql as $$ begin
       perform rota.submit('shop_only', jsonb_build_object('id', new.id), key => 'purchase-' || new.id); return new; end $$""")
-    house.sql("create trigger bill after insert on public.purchase for each row execute function public.bill()")
+    cluster.sql("create trigger bill after insert on public.purchase for each row execute function public.bill()")
     with psycopg.connect(store_url, autocommit=True) as ear, psycopg.connect(store_url) as db:
         ear.execute(f"listen {WAKE_CHANNEL}")
         db.execute("insert into public.purchase values (1)")
         db.rollback()
         db.execute("insert into public.purchase values (2), (3)")
         db.commit()
-        assert heard(ear, house)
-    house.bed.wake()
-    assert sorted(house.args_of(each)["id"] for each in house.claim(house.join())) == [2, 3]
+        assert heard(ear, cluster)
+    cluster.testbed.wake()
+    assert sorted(cluster.args_of(each)["id"] for each in cluster.claim(cluster.join())) == [2, 3]
 
 
 def test_the_key_of_a_cancelled_job_is_refused(client, db):

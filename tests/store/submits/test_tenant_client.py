@@ -89,7 +89,7 @@ def shop(place):
         def calls(ctx: Context, tenant: str) -> None:
             ctx.call("child", Call("dies", {"note": "hush"}, "shop"), tenant=tenant)
 
-        shop.worker, shop.scheduler = SimulatedWorker(shop.client, shop.app, pools=shop.pools), shop.house.join()
+        shop.worker, shop.scheduler = SimulatedWorker(shop.client, shop.app, pools=shop.pools), shop.cluster.join()
         yield shop
 
 
@@ -315,7 +315,7 @@ def test_the_clients_of_tenants_share_the_connections_of_their_parent(shop):
                 assert {row["tenant"] async for row in acme.jobs()} == {"acme"}
                 with pytest.raises(NotFound):
                     await anext(acme.stream(other))
-            assert acme._link is client._link
+            assert acme._connection is client._connection
             assert await client.run(transaction()(session)()) == before
 
     asyncio.run(main())

@@ -16,25 +16,25 @@ from hypothesis import strategies as st
 from pydantic import BaseModel, create_model
 from rota import App, Client, NoRetry, every
 from rota.sched.handlers.handler import Handler
-from rota.sched.store.conformance import House
+from rota.sched.store.conformance import Cluster
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.testing import Sandbox
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 
-from tests.store.conformance.test_mariadb import bed  # noqa: F401 - a fixture
+from tests.store.conformance.test_mariadb import testbed  # noqa: F401 - a fixture
 from tests.store.conftest import PostgresTestbed
 
 
 class Stack:
     """A client of a store, and the steps of a scheduler and a worker."""
 
-    def __init__(self, house):
-        self.app, self.client, self._house = App("mail"), Client(house.store), house
-        self._scheduler, self._worker = house.join(), house.join("worker")
+    def __init__(self, cluster):
+        self.app, self.client, self._cluster = App("mail"), Client(cluster.store), cluster
+        self._scheduler, self._worker = cluster.join(), cluster.join("worker")
 
     def run_due(self):
-        for begun in self._house.begin(self._worker, *self._house.claim(self._scheduler)):
+        for begun in self._cluster.begin(self._worker, *self._cluster.claim(self._scheduler)):
             attempt = Attempt(
                 DeliveredRun(None, None, begun.key, "mail", 0.0), begun, self.app.handlers[begun.handler], 0.0
             )
@@ -42,7 +42,7 @@ class Stack:
                 value, error = attempt.handler.invoke(None, attempt.arguments()), None
             except NoRetry as raised:
                 value, error = None, raised
-            self._house.run(self._house.store.settle([judge(attempt, value, error, 0.5)]))
+            self._cluster.run(self._cluster.store.settle([judge(attempt, value, error, 0.5)]))
 
 
 @pytest.fixture(
@@ -59,13 +59,13 @@ def stack(request, tmp_path_factory):
         with Sandbox(App("mail")) as sandbox:
             yield sandbox
         return
-    testbed = {
+    opened = {
         "postgres": lambda: PostgresTestbed(request.getfixturevalue("module_store_url")),
-        "mariadb": lambda: request.getfixturevalue("bed"),
+        "mariadb": lambda: request.getfixturevalue("testbed"),
         "sqlite": lambda: SqlTestbed(f"sqlite:///{tmp_path_factory.mktemp('values')}/jobs.db"),
     }[request.param]()
-    with closing(testbed), closing(House(testbed)) as house:
-        found = Stack(house)
+    with closing(opened), closing(Cluster(opened)) as cluster:
+        found = Stack(cluster)
         with found.client:
             yield found
 

@@ -92,13 +92,13 @@ def do(shop):
             shop.client.erase(tenant=data)
         return data
 
-    shop.worker, shop.scheduler = SimulatedWorker(shop.client, shop.app, pools=shop.pools), shop.house.join()
+    shop.worker, shop.scheduler = SimulatedWorker(shop.client, shop.app, pools=shop.pools), shop.cluster.join()
     return do
 
 
 def fill(shop, do, tenant, data):
     """Gives a tenant some of everything. Returns the ids of its jobs."""
-    client, house = shop.client, shop.house
+    client, cluster = shop.client, shop.cluster
 
     def submit(what, when=None, **options):
         return client.submit(do.call(what, data), when or after(0), tenant=tenant, **options)
@@ -123,11 +123,11 @@ def fill(shop, do, tenant, data):
         SetLimit("api", tenant, running=30),
         PauseLimit("api", None, "me", data, key=tenant),
     ):
-        house.run(house.store.limits(change))
-    house.run(house.store.access([Right("ann", "submit", tenant=tenant)]))
+        cluster.run(cluster.store.limits(change))
+    cluster.run(cluster.store.access([Right("ann", "submit", tenant=tenant)]))
     recipient = dict.fromkeys(Recipient._fields) | {"id": flow.id, "job_id": flow.id, "pause_s": 900.0}
-    house.run(house.store.keep_recipients([Recipient(**recipient | {"reply_to": data, "sender_key": data})]))
-    lists = (house.find(kind, tenant=tenant, limit=100) for kind in ("job", "run", "dead", "history"))
+    cluster.run(cluster.store.keep_recipients([Recipient(**recipient | {"reply_to": data, "sender_key": data})]))
+    lists = (cluster.find(kind, tenant=tenant, limit=100) for kind in ("job", "run", "dead", "history"))
     return {row.get("job_id") or row["id"] for found in lists for row in found}
 
 
@@ -140,7 +140,7 @@ def assert_erased(place, ids):
 @on_two
 def test_an_erase_covers_each_table_or_says_why_not(place):
     """Give a new table a column `tenant` or `job_id`, add a step to the erase, or list the table above."""
-    tables = place.house.run(transaction()(place.store.tables)())
+    tables = place.cluster.run(transaction()(place.store.tables)())
     erasure = erase.Erasure(place.store, tables, "acme")
     covered = [each.table for each in (*erasure.details_of([]), *erasure.labelled())]
     assert all(table.key for table in covered)
@@ -158,7 +158,7 @@ def test_an_erase_leaves_nothing_of_a_tenant_and_all_of_the_others(shop, do, mon
     before, shop.calls[:] = rows(shop.place), []
     dry = shop.client.erase(tenant="acme", dry_run=True)
     assert dry == Erased(jobs=6, live=1, running=0, dead=1, ended=dry.ended, other=dry.other)
-    assert dry.ended == len(shop.house.find("history", tenant="acme", limit=100))
+    assert dry.ended == len(shop.cluster.find("history", tenant="acme", limit=100))
     assert rows(shop.place) == before
 
     kept, steps = having(shop.place, *others), []
@@ -166,8 +166,8 @@ def test_an_erase_leaves_nothing_of_a_tenant_and_all_of_the_others(shop, do, mon
     assert_erased(shop.place, ids)
     assert having(shop.place, *others) == kept
     assert ({step for step, _ in steps}, max(number for _, number in steps)) == ({"cancelling", "deleting"}, 4)
-    assert [right.tenant for right in shop.house.run(shop.house.store.access()) if right.tenant] == ["globex"]
-    limits = shop.house.run(transaction()(shop.house.store.known_limits)())
+    assert [right.tenant for right in shop.cluster.run(shop.cluster.store.access()) if right.tenant] == ["globex"]
+    limits = shop.cluster.run(transaction()(shop.cluster.store.known_limits)())
     assert [each.own["key"] for name, each in limits.items() if name.startswith("key:")] == ["globex"]
     assert [[*limits[name].own["keys"]] for name in ("api", "queue:mail")] == [["globex"]] * 2
     assert "tenant:globex" in limits
@@ -183,13 +183,13 @@ def test_an_erase_leaves_nothing_of_a_tenant_and_all_of_the_others(shop, do, mon
 @pytest.mark.tier("long")
 @on_two
 def test_an_erase_can_be_repeated_after_a_kill_at_any_commit(shop, do, monkeypatch):
-    ids, run, shop.calls[:] = fill(shop, do, "acme", "secret"), shop.client._link.run, []
+    ids, run, shop.calls[:] = fill(shop, do, "acme", "secret"), shop.client._connection.run, []
 
     def run_until_a_change(txn):
         answer = run(txn)
         if (
             not txn.reads
-            and (step := (txn.name, repr(answer), re.sub(r"id='[^']*'", "", repr(txn.steps.args[1:])))) not in seen
+            and (step := (txn.name, repr(answer), re.sub(r"id='[^']*'", "", repr(txn.queries.args[1:])))) not in seen
         ):
             seen.add(step)
             raise KeyboardInterrupt
@@ -198,7 +198,7 @@ def test_an_erase_can_be_repeated_after_a_kill_at_any_commit(shop, do, monkeypat
     seen = set()
     for kills in range(200):
         with monkeypatch.context() as patch, suppress(KeyboardInterrupt):
-            patch.setattr(shop.client._link, "run", run_until_a_change)
+            patch.setattr(shop.client._connection, "run", run_until_a_change)
             shop.client.erase(tenant="acme")
             break
         assert shop.run() == [], f"a job has run after kill {kills}"
@@ -276,14 +276,16 @@ def test_an_erase_refuses_what_it_could_not_finish(shop, do):
 
 @on(POSTGRES)
 async def test_the_messages_of_the_postgres_broker_lose_only_the_name(place):
-    house = place.house
-    house.submit(*(house.job(tenant=tenant, handler="acme") for tenant in ("acme", "acme-2", "acme")))
-    runs = [work.Work(*(getattr(each, name) for name in work.Work._fields)) for each in house.claim(house.join())]
+    cluster = place.cluster
+    cluster.submit(*(cluster.job(tenant=tenant, handler="acme") for tenant in ("acme", "acme-2", "acme")))
+    runs = [
+        work.WorkItem(*(getattr(each, name) for name in work.Work._fields)) for each in cluster.claim(cluster.join())
+    ]
     insert = "insert into rota.broker_message (queue, visible_at, properties, body) values ('q', now(), '{}', %s)"
     for body in (b"\0\xff\\", work.encode(*runs), *map(work.encode, runs)):
-        house.sql(insert, body)
+        cluster.sql(insert, body)
     async with AsyncClient(place.store) as client:
         assert (await client.erase(tenant="acme")).live == 2
     left = [each._replace(tenant=None) if each.tenant == "acme" else each for each in runs]
-    bodies = [body for (body,) in house.sql("select body from rota.broker_message order by id")]
+    bodies = [body for (body,) in cluster.sql("select body from rota.broker_message order by id")]
     assert bodies == [b"\0\xff\\", work.encode(*left), *map(work.encode, left)]

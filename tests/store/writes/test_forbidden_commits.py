@@ -16,7 +16,7 @@ import sqlalchemy as sa
 from rota import App, after
 from rota.sched.base.errors import Refused, Unreachable, UsageError
 from rota.sched.handlers.context import CURRENT
-from rota.sched.member.heartbeat import Trust, now
+from rota.sched.node.heartbeat import Lease, now
 from rota.sched.store.postgres.connections.find_commit import ending
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
@@ -62,11 +62,11 @@ class Handler:
         self.ctx, self.attempt = self.begin()
 
     def begin(self):
-        *_, begun = self.place.house.started()
+        *_, begun = self.place.cluster.started()
         attempt = Attempt(DeliveredRun(None, None, begun.key, "mail", 0.0), begun, send, 0.0)
-        trust = Trust(15)
-        trust.renewed(now())
-        return RunContext(attempt, self.pools, trust), attempt
+        lease = Lease(15)
+        lease.renewed(now())
+        return RunContext(attempt, self.pools, lease), attempt
 
     def run(self, body, *, awaited=False):
         """Calls `body(connection)` inside the transaction, and then returns from the handler."""
@@ -88,7 +88,7 @@ class Handler:
 
     @property
     def outcome(self):
-        return self.place.house.shown(self.ctx.job_id).state, self.place.charges()
+        return self.place.cluster.shown(self.ctx.job_id).state, self.place.charges()
 
 
 @pytest.fixture
@@ -553,7 +553,7 @@ def test_the_rollback_of_a_session_undoes_a_submit_before_its_first_statement(ha
             session.rollback()
 
     handler.run(write, awaited=awaited)
-    assert (handler.outcome, handler.place.house.stored()) == (("succeeded", [1]), 0)
+    assert (handler.outcome, handler.place.cluster.stored()) == (("succeeded", [1]), 0)
 
 
 @on("sqlite")
@@ -564,7 +564,7 @@ def test_a_listener_may_submit_when_the_end_of_the_block_flushes(handler):
         session.add(Charge(id=1))
 
     handler.run(write)
-    assert handler.place.house.stored() == 1
+    assert handler.place.cluster.stored() == 1
 
 
 @on("sqlite")
@@ -590,7 +590,7 @@ def test_a_sync_submit_is_refused_in_an_async_transaction(handler):
                 await asyncio.to_thread(handler.ctx.submit, send.call(1))
 
     handler.run_async(handle())
-    assert handler.place.house.stored() == 0
+    assert handler.place.cluster.stored() == 0
 
 
 @on_every_store
@@ -602,9 +602,9 @@ def test_an_async_submit_is_part_of_a_sync_transaction(handler):
                 raise error
 
     handler.run_async(handle(LookupError))
-    assert handler.place.house.stored() == 0
+    assert handler.place.cluster.stored() == 0
     handler.run_async(handle(None))
-    assert handler.place.house.stored() == 1
+    assert handler.place.cluster.stored() == 1
 
 
 @on_every_store
@@ -620,9 +620,9 @@ def test_only_threads_with_the_variables_of_a_block_submit_in_it(handler):
 
     with pytest.raises(ZeroDivisionError):
         handler.run(lambda connection: (write(connection), 1 / 0))
-    assert handler.place.house.stored() == 0
+    assert handler.place.cluster.stored() == 0
     handler.run(write)
-    assert handler.place.house.stored() == 20
+    assert handler.place.cluster.stored() == 20
 
 
 @on_every_store
@@ -639,7 +639,7 @@ def test_a_rollback_undoes_the_checkpoint_and_the_result(handler):
     with pytest.raises(LookupError):
         handler.run(write)
     assert ctx.last_checkpoint == "before"
-    assert handler.place.house.shown(ctx.job_id).runs[0]["checkpoint"] == "before"
+    assert handler.place.cluster.shown(ctx.job_id).runs[0]["checkpoint"] == "before"
     assert judge(handler.attempt, "returned", None, 0.0).result == '"returned"'
 
 
@@ -679,7 +679,7 @@ def test_transactions_cannot_nest(handler):
         assert handler.attempt.completed is False
 
     handler.run(write)
-    assert (handler.outcome, handler.place.house.stored()) == (("succeeded", [1]), 1)
+    assert (handler.outcome, handler.place.cluster.stored()) == (("succeeded", [1]), 1)
 
 
 @on_every_store
@@ -814,7 +814,7 @@ def test_the_row_factory_of_a_handler_reaches_neither_rota_nor_the_next_run(hand
             connection.row_factory = psycopg.rows.dict_row
             job = ctx.submit(send.call(1), after("1h"))
         returns(ctx)
-        assert handler.place.house.future(job.id)
+        assert handler.place.cluster.future(job.id)
 
 
 @on(POSTGRES)
@@ -838,7 +838,7 @@ def test_a_full_pool_spends_no_attempt(handler):
 @on(POSTGRES)
 @both_ways
 def test_a_submit_that_waits_for_a_transaction_does_not_hold_up_other_handlers(handler, awaited):
-    (one, _), (other, _), house = handler.begin(), handler.begin(), handler.place.house
+    (one, _), (other, _), cluster = handler.begin(), handler.begin(), handler.place.cluster
     locked = "select count(*) from pg_stat_activity where wait_event_type = 'Lock' and datname = current_database()"
 
     def submit(ctx, key):
@@ -848,7 +848,7 @@ def test_a_submit_that_waits_for_a_transaction_does_not_hold_up_other_handlers(h
         with handler.ctx.transaction():
             handler.ctx.submit(send.call(1), key="taken")
             waiting = asyncio.create_task(submit(one, "taken"))
-            await until_async(lambda: house.sql(locked)[0][0], "the submit to wait")
+            await until_async(lambda: cluster.sql(locked)[0][0], "the submit to wait")
             await submit(other, "free")
             assert not waiting.done()
         returns(handler.ctx)

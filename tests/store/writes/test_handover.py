@@ -25,26 +25,26 @@ def worker(place):
 
 
 def begin_tick(worker):
-    house = worker.house
-    house.submit(house.job(when=every(3600), name="hourly"))
-    house.bed.pass_time(3601)
+    cluster = worker.cluster
+    cluster.submit(cluster.job(when=every(3600), name="hourly"))
+    cluster.testbed.pass_time(3601)
     return begin_next(worker)
 
 
 def begin_next(worker):
-    house = worker.house
+    cluster = worker.cluster
     assert not worker.running.done()
-    return worker.context(*house.begin(house.join("worker"), *house.claim(house.join())))
+    return worker.context(*cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join())))
 
 
 @on_every_store
 async def test_nothing_repeats_a_run_that_a_worker_of_0_6_has_failed_after_its_commit(worker, place):
     ctx, error = begin_tick(worker), '{"attempt": 1, "type": "KeyError", "message": "late", "after_commit": true}'
-    worker.house.run(place.store.settle([ctx._attempt.end("dead", "KeyError: late", error=error)]))
+    worker.cluster.run(place.store.settle([ctx._attempt.end("dead", "KeyError: late", error=error)]))
     with closing(Client(place.store)) as client:
         with pytest.raises(RunFailed, match="KeyError: late"):
             client.wait(ctx.idempotency_key, 0)
-        assert (len(list(client.dead())), worker.house.shown(ctx.job_id).history) == (1, [])
+        assert (len(list(client.dead())), worker.cluster.shown(ctx.job_id).history) == (1, [])
         assert f"rota discard {ctx.job_id}" in str(client.explain(ctx.idempotency_key))
         with pytest.raises(Refused, match="rota explain"):
             client.retry(ctx.idempotency_key)
@@ -76,16 +76,16 @@ def test_the_sandbox_reports_a_checkpoint_after_a_block_that_waits_for_the_retur
 
 @on_every_store
 async def test_a_backfill_continues_after_the_committed_portions_of_its_tick(worker, place):
-    ctx, house = begin_tick(worker), worker.house
+    ctx, cluster = begin_tick(worker), worker.cluster
     with ctx.transaction(checkpoint=2):
         pass
-    house.run(place.store.settle([ctx._attempt.end("cancelled", "stopped")]))
-    link = place.store.async_link("test")
-    await place.store.keep_house(link, 1e6, no_queues)
-    await link.close()
+    cluster.run(place.store.settle([ctx._attempt.end("cancelled", "stopped")]))
+    connection = place.store.async_connection("test")
+    await place.store.run_housekeeping(connection, 1e6, no_queues)
+    await connection.close()
     with closing(Client(place.store)) as client:
         client.backfill("hourly", ctx.scheduled_for, ctx.scheduled_for, still_wanted=True)
-    house.bed.pass_time(1)
+    cluster.testbed.pass_time(1)
     assert begin_next(worker).last_checkpoint == 2
 
 
@@ -101,19 +101,19 @@ async def test_an_attempt_that_was_given_up_submits_nothing(worker, place, known
     if known:
         ctx._attempt.phase = "given_up"
     else:
-        worker.house.run(place.store.settle([ctx._attempt.end("release")]))
+        worker.cluster.run(place.store.settle([ctx._attempt.end("release")]))
     with pytest.raises(Superseded):
         ctx.submit(send.call(2))
     with pytest.raises(Superseded):
         await ctx.asubmit(send.call(3))
-    assert worker.house.stored() == 1
+    assert worker.cluster.stored() == 1
 
 
 @on("sqlite")
 async def test_a_task_can_still_submit_after_its_handler_has_succeeded(worker, place):
     (ctx,) = worker.begin()
     ctx._attempt.phase = "returned"
-    worker.house.run(place.store.settle([ctx._attempt.end("succeeded")]))
+    worker.cluster.run(place.store.settle([ctx._attempt.end("succeeded")]))
     assert not ctx.submit(send.call(1)).duplicate
 
 
@@ -135,12 +135,12 @@ async def test_a_portion_commits_its_own_jobs_and_is_refused_while_a_write_is_pe
     with ctx.transaction(checkpoint=0):
         ctx.write(INSERT, {"id": 0})
         ctx.follow(send.call(1))
-    assert (place.charges(), worker.house.stored()) == ([0], 1)
+    assert (place.charges(), worker.cluster.stored()) == ([0], 1)
     ctx.write(INSERT, {"id": 1})
     with pytest.raises(Refused, match="is pending"), ctx.transaction(checkpoint=1):
         pass
     await worker.commit([ctx])
-    assert (place.charges(), worker.house.stored()) == ([0, 1], 2)
+    assert (place.charges(), worker.cluster.stored()) == ([0, 1], 2)
 
 
 @on("sqlite")
@@ -253,36 +253,36 @@ async def test_a_variable_of_a_trigger_does_not_reach_the_other_runs(worker, pla
 @on(POSTGRES)
 @pytest.mark.parametrize("level", ["repeatable read", "serializable"])
 async def test_people_see_the_progress_of_a_block_and_it_still_commits(worker, place, level):
-    (ctx,), house = worker.begin(), worker.house
-    with ctx.transaction() as connection:
-        connection.exec_driver_sql(f"set transaction isolation level {level}; insert into charge (id) values (1)")
+    (ctx,), cluster = worker.begin(), worker.cluster
+    with ctx.transaction() as driver:
+        driver.exec_driver_sql(f"set transaction isolation level {level}; insert into charge (id) values (1)")
         report = End(ctx._attempt.run.key, ctx.fence, "progress", result='{"fraction": 0.5}')
-        assert house.run(place.store.settle([report])) == {}
-        assert house.shown(ctx.job_id).runs[0]["progress"]["fraction"] == 0.5
+        assert cluster.run(place.store.settle([report])) == {}
+        assert cluster.shown(ctx.job_id).runs[0]["progress"]["fraction"] == 0.5
     await returns(ctx)
-    link = place.store.async_link("test")
-    await place.store.keep_house(link, 1e6, no_queues)
-    await link.close()
+    connection = place.store.async_connection("test")
+    await place.store.run_housekeeping(connection, 1e6, no_queues)
+    await connection.close()
     assert (worker.states([ctx]), place.sql("select count(*) from rota.run_progress")) == (["succeeded"], [0])
 
 
 @on_every_store
 async def test_the_notes_of_a_replaced_job_go_when_it_and_its_replacement_have_ended(worker, place):
     async def kept():
-        link = place.store.async_link("test")
-        await place.store.keep_house(link, 1e6, lambda _: asyncio.sleep(0, []))
-        await link.close()
+        connection = place.store.async_connection("test")
+        await place.store.run_housekeeping(connection, 1e6, lambda _: asyncio.sleep(0, []))
+        await connection.close()
         prefix = "rota." if place.engine.name == "postgresql" else "rota_"
         return [place.sql(f"select count(*) from {prefix}{name}")[0] for name in ("replaced_job", "key_runner")]
 
-    house = worker.house
-    house.submit(house.job(key="document", on_conflict="replace"))
-    (run,) = house.begin(house.join("worker"), *house.claim(house.join()))
-    (replacement,) = house.submit(house.job(key="document", on_conflict="replace"))
+    cluster = worker.cluster
+    cluster.submit(cluster.job(key="document", on_conflict="replace"))
+    (run,) = cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join()))
+    (replacement,) = cluster.submit(cluster.job(key="document", on_conflict="replace"))
     assert await kept() == [1, 1]
-    house.run(place.store.settle([End(run.key, run.fence, "succeeded")]))
-    house.bed.pass_time(60)  # Postgres skips a round that follows another closely
+    cluster.run(place.store.settle([End(run.key, run.fence, "succeeded")]))
+    cluster.testbed.pass_time(60)  # Postgres skips a round that follows another closely
     assert await kept() == [1, 0]
-    house.cancel(replacement.id)
-    house.bed.pass_time(60)
+    cluster.cancel(replacement.id)
+    cluster.testbed.pass_time(60)
     assert await kept() == [0, 0]

@@ -37,10 +37,10 @@ async def test_a_lone_run_repeats_its_commit_without_effect_if_the_answer_is_los
 
 @on(POSTGRES, "sqlite")
 async def test_a_lone_attempt_cannot_complete_a_run_that_a_later_one_has(worker, place):
-    (ctx,), house = worker.begin(), worker.house
-    house.run(place.store.leave(house.shown(ctx.job_id).runs[0]["owner"]))
-    house.recover(scheduler := house.join())
-    house.begin(house.join("worker"), *house.claim(scheduler))
+    (ctx,), cluster = worker.begin(), worker.cluster
+    cluster.run(place.store.leave(cluster.shown(ctx.job_id).runs[0]["owner"]))
+    cluster.recover(scheduler := cluster.join())
+    cluster.begin(cluster.join("worker"), *cluster.claim(scheduler))
     ctx.write(INSERT, {"id": 1})
     end = group_commit.end_alone(worker.pools, ctx._attempt, judge(ctx._attempt, None, None, 0.5), 0.5)
     assert (end.kind, worker.states([ctx]), place.charges()) == ("release", ["running"], [])
@@ -64,7 +64,7 @@ async def test_an_attempt_commits_nothing_after_a_portion_without_an_answer(work
     with pytest.raises(Unreachable, match="does not know"):
         ctx.checkpoint(0)
     assert judge(ctx._attempt, None, None, 0.5).kind == "snooze"
-    assert (worker.house.shown(ctx.job_id).runs[0]["checkpoint"], place.charges()) == (1, [1])
+    assert (worker.cluster.shown(ctx.job_id).runs[0]["checkpoint"], place.charges()) == (1, [1])
 
 
 @on(POSTGRES)

@@ -23,7 +23,7 @@ from rota.workers.commits import committers, group_commit
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.commits.ended_blocks import conclude
 from rota.workers.execution.context import RunContext
-from rota.workers.simulated import Trusted
+from rota.workers.simulated import EndlessLease
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers
@@ -53,7 +53,7 @@ class Worker:
     """The committers of a worker, with attempts whose handlers are the test."""
 
     def __init__(self, place):
-        self.place, self.house, self.pools = place, place.house, Pools(place.store, 2)
+        self.place, self.cluster, self.pools = place, place.cluster, Pools(place.store, 2)
         self.committers = committers.Committers(self.pools, self._stored, self._failed)
         self.groups, self.refused, self.errors = [], {}, {}
 
@@ -78,8 +78,8 @@ class Worker:
 
     def begin(self, number=1):
         assert not self.running.done()
-        self.house.submit(*(self.house.job() for _ in range(number)))
-        begun = self.house.begin(self.house.join("worker"), *self.house.claim(self.house.join()))
+        self.cluster.submit(*(self.cluster.job() for _ in range(number)))
+        begun = self.cluster.begin(self.cluster.join("worker"), *self.cluster.claim(self.cluster.join()))
         return [self.context(run) for run in begun]
 
     def context(self, run):
@@ -87,7 +87,7 @@ class Worker:
             DeliveredRun(None, None, run.key, "mail", 0.0), run, send, time.monotonic(), checkpoint=run.checkpoint
         )
         attempt.awaited = True
-        return RunContext(attempt, self.pools, Trusted())
+        return RunContext(attempt, self.pools, EndlessLease())
 
     def put(self, contexts):
         for ctx in contexts:
@@ -99,7 +99,7 @@ class Worker:
         await until_async(lambda: len(self.committers.since) == left, "the committers to be empty")
 
     def states(self, contexts):
-        return [self.house.shown(ctx.job_id).state for ctx in contexts]
+        return [self.cluster.shown(ctx.job_id).state for ctx in contexts]
 
 
 @pytest.fixture
@@ -156,9 +156,9 @@ async def test_the_writes_of_an_attempt_that_has_lost_its_run_are_left_out(worke
     for n, ctx in enumerate(runs):
         ctx.write(INSERT, {"id": n})
         ctx.follow(send.call(n))
-    worker.house.run(place.store.settle([runs[1]._attempt.end("release")]))
+    worker.cluster.run(place.store.settle([runs[1]._attempt.end("release")]))
     await worker.commit(runs)
-    assert (place.charges(), worker.house.stored(), worker.errors) == ([0, 2], 2, {})
+    assert (place.charges(), worker.cluster.stored(), worker.errors) == ([0, 2], 2, {})
     assert [key.job_id for key in worker.refused] == [runs[1].job_id]
 
 
@@ -166,10 +166,10 @@ async def test_the_writes_of_an_attempt_that_has_lost_its_run_are_left_out(worke
 @on_every_store
 @pytest.mark.parametrize("order", [1, -1])
 async def test_of_two_attempts_of_a_run_only_the_later_one_writes(worker, place, order):
-    (old,), house = worker.begin(), worker.house
-    house.run(place.store.leave(house.shown(old.job_id).runs[0]["owner"]))
-    house.recover(scheduler := house.join())
-    new = worker.context(*house.begin(house.join("worker"), *house.claim(scheduler)))
+    (old,), cluster = worker.begin(), worker.cluster
+    cluster.run(place.store.leave(cluster.shown(old.job_id).runs[0]["owner"]))
+    cluster.recover(scheduler := cluster.join())
+    new = worker.context(*cluster.begin(cluster.join("worker"), *cluster.claim(scheduler)))
     old.write(INSERT, {"id": 1})
     new.write(INSERT, {"id": 2})
     await worker.commit([old, new][::order])
@@ -203,7 +203,7 @@ async def test_a_job_that_cannot_follow_fails_only_its_own_run(worker, place):
         ctx.write(INSERT, {"id": n})
         ctx.follow(send.call(n), key="same" if n in {0, 3} else None)
     await worker.commit(runs)
-    assert (place.charges(), worker.house.stored()) == ([0, 1, 2], 3)
+    assert (place.charges(), worker.cluster.stored()) == ([0, 1, 2], 3)
     assert isinstance(worker.errors.pop(runs[3].job_id), Conflict)
 
 
@@ -414,9 +414,9 @@ async def test_pending_writes_join_the_next_transaction_that_commits(worker, pla
     ctx.follow(send.call(1))
     with pytest.raises(KeyError):
         await block(ctx, fail, awaited=awaited)
-    assert (place.charges(), worker.house.stored()) == ([], 0)
+    assert (place.charges(), worker.cluster.stored()) == ([], 0)
     assert await block(ctx, count, awaited=awaited) == [1]
-    assert (place.charges(), worker.house.stored(), worker.states([ctx])) == ([1, 3], 1, ["succeeded"])
+    assert (place.charges(), worker.cluster.stored(), worker.states([ctx])) == ([1, 3], 1, ["succeeded"])
     with pytest.raises(Refused, match="has ended"):
         ctx.write(INSERT, {"id": 4})
 
@@ -494,47 +494,47 @@ async def test_a_portion_commits_with_its_checkpoint_under_the_fence(worker, pla
     assert (ctx.last_checkpoint, place.charges(), worker.states([ctx])) == ({"row": 1}, [1], ["running"])
     for _ in range(2):
         await block(ctx, lambda _: ctx.checkpoint(5), awaited=awaited, checkpoint="unknown")
-    worker.house.run(place.store.settle([ctx._attempt.end("release")]))
+    worker.cluster.run(place.store.settle([ctx._attempt.end("release")]))
     with pytest.raises(Superseded):
         await block(ctx, portion(3), awaited=awaited, checkpoint={"row": 3})
-    assert (worker.house.shown(ctx.job_id).runs[0]["checkpoint"], place.charges()) == (5, [1])
+    assert (worker.cluster.shown(ctx.job_id).runs[0]["checkpoint"], place.charges()) == (5, [1])
 
 
 @pytest.mark.tier("core")
 @on_every_store
 async def test_the_latest_checkpoint_survives_a_redrive_but_not_its_run(worker, place):
     async def kept():
-        link = place.store.async_link("test")
-        await place.store.keep_house(link, 1e6, lambda _: asyncio.sleep(0, []))
-        await link.close()
+        connection = place.store.async_connection("test")
+        await place.store.run_housekeeping(connection, 1e6, lambda _: asyncio.sleep(0, []))
+        await connection.close()
         return place.sql(
             f"select count(*) from {'rota.run_checkpoint' if place.engine.name == 'postgresql' else 'rota_run_checkpoint'}"
         )[0]
 
-    (ctx,), house = worker.begin(), worker.house
+    (ctx,), cluster = worker.begin(), worker.cluster
     await block(ctx, lambda _: None, awaited=False, checkpoint="first")
     ctx.checkpoint("é" * 29_000)
-    house.run(place.store.settle([ctx._attempt.end("dead", "failed")]))
+    cluster.run(place.store.settle([ctx._attempt.end("dead", "failed")]))
     assert await kept() == 1
     with Client(place.store) as client:
         client.redrive(job=ctx.job_id)
-    house.bed.pass_time(60)
-    (again,) = house.begin(house.join("worker"), *house.claim(house.join()))
+    cluster.testbed.pass_time(60)
+    (again,) = cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join()))
     assert json.loads(again.checkpoint) == "é" * 29_000
-    house.run(place.store.settle([End(again.key, again.fence, "succeeded")]))
+    cluster.run(place.store.settle([End(again.key, again.fence, "succeeded")]))
     assert await kept() == 0
 
 
 @on_every_store
 async def test_only_a_new_checkpoint_starts_the_count_of_lost_workers_again(worker, place):
-    (ctx,), house, losses = worker.begin(), worker.house, []
+    (ctx,), cluster, losses = worker.begin(), worker.cluster, []
     for value in (1, 2, 3, 4, 4, 4):
         await block(ctx, lambda _: None, awaited=False, checkpoint=value)
-        house.run(place.store.leave(house.shown(ctx.job_id).runs[0]["owner"]))
-        house.recover(scheduler := house.join())
+        cluster.run(place.store.leave(cluster.shown(ctx.job_id).runs[0]["owner"]))
+        cluster.recover(scheduler := cluster.join())
         losses += [
             run.losses
-            for run in house.begin(house.join("worker"), *house.claim(scheduler))
+            for run in cluster.begin(cluster.join("worker"), *cluster.claim(scheduler))
             if (ctx := worker.context(run))
         ]
     assert (losses, worker.states([ctx])) == ([1, 1, 1, 1, 2], ["dead"])

@@ -55,7 +55,7 @@ def test_a_repeated_submit_has_the_same_id():
 
 
 class Outbox:
-    """A store with events, its link, and a publisher with given outcomes."""
+    """A store with events, its connection, and a publisher with given outcomes."""
 
     up = True
 

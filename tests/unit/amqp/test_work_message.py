@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from rota.sched.base.errors import UsageError
-from rota.sched.broker.work import Work, decode, encode
+from rota.sched.broker.work import WorkItem, decode, encode
 from rota.sched.model.attempts import Dispatch
 
 JOB, TICK = "0199c1d2-7b31-7c0e-8000-000000000001", "2026-11-30T02:00:00.000000Z"
@@ -18,7 +18,7 @@ text = st.text(st.characters(exclude_categories=["Cs"]))
 @given(st.integers(1, 2**63 - 1), text, st.none() | text)
 def test_a_work_message_survives_encoding(number, handler, tenant):
     body = encode(Dispatch(number, JOB, TICK, "q", handler, tenant))
-    assert decode(body) == [Work(JOB, TICK, number, handler[:100], tenant and tenant[:100])]
+    assert decode(body) == [WorkItem(JOB, TICK, number, handler[:100], tenant and tenant[:100])]
     assert json.loads(body) == {**GOOD, "dispatch": number, "handler": handler, "args": None, "tenant": tenant}
 
 

@@ -415,12 +415,12 @@ def test_a_batch_ends_after_its_time(celery, start, batches, heard, monkeypatch)
 def test_a_generator_finds_its_earlier_tasks_stored(celery, start, batches):
     box, stored = start(), []
 
-    def members():
+    def nodes():
         for n in range(5):
             stored.append(sum(job["handler"] == "shop-note" for job in box.client.jobs()))
             yield celery.note.s(n)
 
-    group(members())()
+    group(nodes())()
     assert (stored[-1] >= 2, batches.sizes) == (True, [])  # Celery reads up to two ahead
 
 
@@ -440,7 +440,7 @@ def test_celery_repeats_a_batch_by_its_policy_and_no_task_runs_twice(celery, sta
 def in_doubt(remedy):
     lost = Unreachable("the store is away.")
     lost.late = lost.unknown = True
-    next(plan := plans.surely(lambda _: None, remedy))
+    next(plan := plans.retry_in_doubt(lambda _: None, remedy))
     with pytest.raises(Unreachable) as raised:
         plan.throw(lost)
     return raised.value
@@ -510,7 +510,7 @@ def test_a_worker_waits_for_commands_through_an_outage_and_a_client_hears_of_a_m
     box, away = start(), Unreachable("the store is away")
     with celery.connection() as connection:
         celery.control.mailbox(connection).Node("worker", channel=connection.default_channel).listen()
-        monkeypatch.setattr(box.client.store, "take_letters", mock.Mock(side_effect=away))
+        monkeypatch.setattr(box.client.store, "take_messages", mock.Mock(side_effect=away))
         with pytest.raises(TimeoutError):
             connection.drain_events(timeout=0.01)
     away.__cause__ = InsufficientPrivilege()

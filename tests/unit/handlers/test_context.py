@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 from rota.sched.apps.app import App
-from rota.sched.member.heartbeat import Trust, now
+from rota.sched.node.heartbeat import Lease, now
 from rota.workers.execution import context as module
 from rota.workers.execution.context import RunContext
 
@@ -26,9 +26,9 @@ def test_a_step_of_the_hosts_clock_cancels_nothing(monkeypatch, step, passed, ca
     """`cancelled` uses the monotonic clock. Otherwise, a step of an hour would cost each run with a timeout an attempt."""
     attempt = a_delivered_attempt()
     attempt.handler = work
-    trust = Trust(15)
-    trust.renewed(now())
-    ctx = RunContext(attempt, None, trust)
+    lease = Lease(15)
+    lease.renewed(now())
+    ctx = RunContext(attempt, None, lease)
     assert ctx.deadline > datetime.now(UTC)
 
     class Stepped(datetime):

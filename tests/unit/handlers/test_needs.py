@@ -28,7 +28,7 @@ from rota.sched.model.attempts import End
 from rota.sched.model.request import new_job, new_jobs
 from rota.sched.scheduler.waiters import Waiters
 from rota.sched.store.common.needs import waiters as edges
-from rota.sched.store.conformance import House
+from rota.sched.store.conformance import Cluster
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.timing.schedule import Once
 from rota.testing import Sandbox
@@ -151,53 +151,53 @@ def test_members_that_cannot_be_added_fail_the_attempt(more, needed, message):
 
 
 class Counting:
-    """A link that notes the names of its transactions."""
+    """A connection that notes the names of its transactions."""
 
-    def __init__(self, house):
-        self.house, self.names = house, []
+    def __init__(self, cluster):
+        self.cluster, self.names = cluster, []
 
     async def run(self, txn):
         self.names.append(txn.name)
-        return self.house.run(txn)
+        return self.cluster.run(txn)
 
 
 @pytest.fixture
-def house(tmp_path):
-    with closing(SqlTestbed(f"sqlite:///{tmp_path}/jobs.db")) as bed, closing(House(bed)) as house:
-        yield house
+def cluster(tmp_path):
+    with closing(SqlTestbed(f"sqlite:///{tmp_path}/jobs.db")) as testbed, closing(Cluster(testbed)) as cluster:
+        yield cluster
 
 
-async def test_a_scheduler_looks_only_at_the_batches_that_it_dispatches_and_needs_no_sweep_for_them(house):
+async def test_a_scheduler_looks_only_at_the_batches_that_it_dispatches_and_needs_no_sweep_for_them(cluster):
     """pg-boss#824: each completion became slow, because it resolved dependencies."""
-    link, released, paused = Counting(house), [], asyncio.Event()
-    waiters = Waiters(house.store, link, lambda done: released.extend(done.released))
+    connection, released, paused = Counting(cluster), [], asyncio.Event()
+    waiters = Waiters(cluster.store, connection, lambda done: released.extend(done.released))
 
     async def for_ever(_):
         paused.set()
         await asyncio.Event().wait()
 
-    with closing(Client(house.store)) as client:
+    with closing(Client(cluster.store)) as client:
         client.submit(total.call(), needs=[(part.call(), after("1h"))])
         last = client.submit(total.call(), needs=[part.call()])
     running = asyncio.create_task(waiters.run(for_ever))
     await paused.wait()
-    assert link.names == ["scan"]
-    dispatches = house.claim(house.join())
+    assert connection.names == ["scan"]
+    dispatches = cluster.claim(cluster.join())
     waiters.dispatched(dispatches)
-    (run,) = house.begin(house.join("worker"), *dispatches)
-    await until_async(lambda: link.names.count("poll") > 2)
-    house.run(house.store.settle([End(run.key, run.fence, "succeeded")]))
+    (run,) = cluster.begin(cluster.join("worker"), *dispatches)
+    await until_async(lambda: connection.names.count("poll") > 2)
+    cluster.run(cluster.store.settle([End(run.key, run.fence, "succeeded")]))
     await until_async(lambda: released)
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
-    assert (released, link.names.count("scan"), link.names[-1]) == ([last.id], 1, "settle")
+    assert (released, connection.names.count("scan"), connection.names[-1]) == ([last.id], 1, "settle")
 
 
-def test_explain_says_that_a_scheduler_has_yet_to_see_the_end_of_the_members(house):
-    with closing(Client(house.store)) as client:
+def test_explain_says_that_a_scheduler_has_yet_to_see_the_end_of_the_members(cluster):
+    with closing(Client(cluster.store)) as client:
         last = client.submit(total.call(), needs=[part.call()])
-        (run,) = house.begin(house.join("worker"), *house.claim(house.join()))
-        house.run(house.store.settle([End(run.key, run.fence, "succeeded")]))
+        (run,) = cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join()))
+        cluster.run(cluster.store.settle([End(run.key, run.fence, "succeeded")]))
         assert "All jobs that it needs have ended. Once their results are stored" in client.explain(last.id)[0].text
 
 
@@ -207,18 +207,18 @@ def test_the_short_ids_of_a_batch_differ_so_that_a_remedy_names_one_job():
 
 
 @pytest.mark.parametrize("large", [2, 100])
-async def test_a_new_scheduler_finds_all_ends_beyond_the_first_page(house, monkeypatch, large):
+async def test_a_new_scheduler_finds_all_ends_beyond_the_first_page(cluster, monkeypatch, large):
     """Another scheduler has dispatched the members, and is gone. With `large=2`, each batch counts as large."""
     monkeypatch.setattr(edges, "PAGE", 4)
     monkeypatch.setattr(edges.scan.__wrapped__, "__defaults__", (4,))
     monkeypatch.setattr("rota.sched.scheduler.waiters.LARGE", large)
-    with closing(Client(house.store)) as client:
+    with closing(Client(cluster.store)) as client:
         client.submit(total.call(), needs=[(part.call(), after("1h"))] * 9)
         batches = {client.submit(total.call(), needs=[part.call()] * 11).id for _ in range(2)}
-    runs = house.begin(house.join("worker"), *house.claim(house.join()))
-    house.run(house.store.settle([End(run.key, run.fence, "succeeded") for run in runs]))
+    runs = cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join()))
+    cluster.run(cluster.store.settle([End(run.key, run.fence, "succeeded") for run in runs]))
     released = []
-    waiters = Waiters(house.store, Counting(house), lambda done: released.extend(done.released))
+    waiters = Waiters(cluster.store, Counting(cluster), lambda done: released.extend(done.released))
     running = asyncio.create_task(waiters.run(lambda _: asyncio.Event().wait()))  # the first turn needs no pause
     await until_async(lambda: len(released) >= 2)
     running.cancel()

@@ -20,7 +20,7 @@ import sqlalchemy as sa
 from django.core.exceptions import ValidationError
 from django.utils.functional import lazy
 from rota import App, Cancel, Context, Limit, NoRetry, NoSignal, Retry, RetryAfter, Snooze, UsageError, step
-from rota.sched.store.shared_links import SharedAsyncLink
+from rota.sched.store.shared_connections import SharedAsyncConnection
 from rota.testing import Sandbox
 
 from tests.unit.handlers import test_steps
@@ -891,7 +891,7 @@ def test_the_loops_of_a_sync_handler_replay_races_and_timeouts(start, way):
 
 
 def test_the_loops_of_sync_handlers_do_not_share_the_connections_of_the_workers_loop(start, monkeypatch):
-    monkeypatch.setattr(SharedAsyncLink, "run", None)
+    monkeypatch.setattr(SharedAsyncConnection, "run", None)
     box, _ = start(lambda ctx: asyncio.run(ctx.asleep("rest", 60)))
     box.advance("1h")
     assert outcomes(box) == ["sleep", "succeeded"]

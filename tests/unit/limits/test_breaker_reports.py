@@ -40,28 +40,28 @@ def facts(changes, *names):
 
 
 async def test_successes_alone_are_not_reported():
-    link = Link()
-    await reports(("succeeded", None)).send(STORE, link)
-    assert link.changes == []
+    connection = Link()
+    await reports(("succeeded", None)).send(STORE, connection)
+    assert connection.changes == []
 
 
 async def test_a_fault_is_reported_once_with_the_outcomes_around_it():
-    link = Link()
+    connection = Link()
     made = reports(("succeeded", None), ("release", None), ("snooze", 0.0), ("retry", None))
-    await made.send(STORE, link)
-    await made.send(STORE, link)
-    assert facts(link.changes, "outcomes") == [(ReportOutcomes, "010")]
+    await made.send(STORE, connection)
+    await made.send(STORE, connection)
+    assert facts(connection.changes, "outcomes") == [(ReportOutcomes, "010")]
 
 
 async def test_the_longest_pause_is_reported_after_an_outage_of_the_store():
-    link = Link()
+    connection = Link()
     made = reports(("snooze", 30.0), ("snooze", 120.0), ("snooze", 5.0))
-    link.away = True
+    connection.away = True
     with pytest.raises(Unreachable):
-        await made.send(STORE, link)
-    link.away = False
-    await made.send(STORE, link)
-    assert facts(link.changes, "seconds") == [(PauseLimit, 120.0)]
+        await made.send(STORE, connection)
+    connection.away = False
+    await made.send(STORE, connection)
+    assert facts(connection.changes, "seconds") == [(PauseLimit, 120.0)]
 
 
 def test_each_key_has_its_own_report():

@@ -61,7 +61,7 @@ def test_dev_reads_its_settings_from_the_environment(monkeypatch, level, drain, 
         seen.append(settings.drain_timeout)
 
     monkeypatch.setattr(dev, "_run_here", run)
-    monkeypatch.setattr(dev.logs, "configure_member", lambda level, of_app, **_: seen.extend([level, of_app]))
+    monkeypatch.setattr(dev.logs, "configure_node", lambda level, of_app, **_: seen.extend([level, of_app]))
     env = {"ROTA_LOG_LEVEL": level, "ROTA_DRAIN_TIMEOUT": drain, "ROTA_STORE": "sqlite:///unused.db"}
     assert rota("dev", f"{__name__}:app", *options, env=env).exit_code == 0
     assert seen == expected

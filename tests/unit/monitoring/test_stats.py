@@ -1,4 +1,4 @@
-"""Figures of members: daily counters, and percentiles from histograms that can be added up."""
+"""Figures of nodes: daily counters, and percentiles from histograms that can be added up."""
 
 import json
 from datetime import UTC, datetime
@@ -9,10 +9,10 @@ from typing import get_args
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from rota.sched.member import stats as module
-from rota.sched.member.monitor import Collector, health
-from rota.sched.member.stats import Stats
 from rota.sched.model.metrics import COUNTERS, Lag, bucket, last_hour, percentiles, upper
+from rota.sched.node import stats as module
+from rota.sched.node.monitor import Collector, health
+from rota.sched.node.stats import Stats
 
 LAG = st.floats(0, 1e7)
 
@@ -30,10 +30,10 @@ def test_a_longer_lag_is_never_in_a_lower_bucket(one, other):
 
 
 @given(st.lists(LAG, min_size=1, max_size=200), st.integers(1, 4))
-def test_percentiles_of_several_members_cover_all_their_lags(lags, members):
-    figures = [Stats() for _ in range(members)]
+def test_percentiles_of_several_nodes_cover_all_their_lags(lags, nodes):
+    figures = [Stats() for _ in range(nodes)]
     for n, lag in enumerate(lags):
-        figures[n % members].observe("run", [lag])
+        figures[n % nodes].observe("run", [lag])
     found = percentiles([json.loads(json.dumps(f.to_json())) for f in figures], "run")
     for name, share in (("p50", 0.5), ("p99", 0.99)):
         exact = sorted(lags)[max(0, -(-int(share * 100) * len(lags) // 100) - 1)]
@@ -57,7 +57,7 @@ def test_figures_are_json_with_counters_lags_and_values():
     assert shown["held"] == [1, 2]
 
 
-def test_the_last_hour_adds_up_the_minutes_of_all_members(monkeypatch):
+def test_the_last_hour_adds_up_the_minutes_of_all_nodes(monkeypatch):
     one, other, now = Stats(), Stats(), datetime(2026, 12, 1, 12, 0, 30, tzinfo=UTC)
     for minute, late in ((-60, 9.0), (-1, 2.0), (0, 0.5)):
         monkeypatch.setattr(module.time, "time", lambda minute=minute: now.timestamp() + 60 * minute)

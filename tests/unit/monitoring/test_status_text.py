@@ -61,11 +61,11 @@ def test_overdue_schedules_are_red_and_only_the_first_are_listed():
 
 
 def test_all_lines_fit_a_terminal_of_80_columns():
-    member = {"id": 123456, "kind": "scheduler", "host": "h" * 60, "pid": 4194304, "partitions": 64, "running": 1000}
+    node = {"id": 123456, "kind": "scheduler", "host": "h" * 60, "pid": 4194304, "partitions": 64, "running": 1000}
     counters = {"state": "live", "ended": {"succeeded": 10**7}, "beat_s": 599.9}
     queue = {"name": "q" * 100, "backlog": 10**8, "consumers": 1000, "cap": 100_000, "dead": 1000, "capped": False}
     paused = {"paused": True, "paused_by": "somebody@" + "h" * 60, "paused_reason": "r" * 100}
-    view = a_view(members=[{**member, **counters}], queues=[{**queue, **paused}], last_death=a_death(reason="r" * 100))
+    view = a_view(members=[{**node, **counters}], queues=[{**queue, **paused}], last_death=a_death(reason="r" * 100))
     assert max(len(line.plain) for line in picture(view, width=80)) == 80
 
 
@@ -87,11 +87,11 @@ def test_each_queue_shows_its_number_of_dead_runs_and_whether_there_are_more():
 
 @pytest.mark.parametrize("height", [None, -1, 0, 1, 2, 5, 24])
 def test_the_status_is_drawn_at_every_width(height):
-    member = {"id": 1, "kind": "worker", "host": "web-1", "pid": 7, "partitions": 0, "running": 0, "state": "live"}
+    node = {"id": 1, "kind": "worker", "host": "web-1", "pid": 7, "partitions": 0, "running": 0, "state": "live"}
     queue = {"name": "mail", "backlog": 1, "consumers": 2, "cap": 9, "capped": False, "paused": False, "dead": 0}
     limit = {"name": "bank", "active": 1, "held": 2, "since": TICK, "paused": False, "paused_keys": []}
-    members = [{**member, "ended": {}, "beat_s": 1.0}]
-    view = a_view(members=members, queues=[queue], limits=[limit], last_death=a_death(), degraded=["no_scheduler"])
+    nodes = [{**node, "ended": {}, "beat_s": 1.0}]
+    view = a_view(members=nodes, queues=[queue], limits=[limit], last_death=a_death(), degraded=["no_scheduler"])
     for width in range(1, 100):
         drawn = "\n".join(line.plain for line in picture(view, width=width, height=height))
         assert all(word in drawn for word in ("no_scheduler", "web", "died")), width

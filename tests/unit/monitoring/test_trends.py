@@ -6,10 +6,10 @@ import random
 import pytest
 from rota.cli.render.trends import of_handler
 from rota.sched.base.ids import name_of_path
-from rota.sched.member.monitor import Collector
-from rota.sched.member.stats import Stats
-from rota.sched.member.trends import Trends
 from rota.sched.model.trends import DELAY_BYTES, HANDLER_BYTES, OTHERS, handler_figures, queue_delays
+from rota.sched.node.monitor import Collector
+from rota.sched.node.stats import Stats
+from rota.sched.node.trends import Trends
 
 NOW = 30_000_017
 """A minute of Unix time."""

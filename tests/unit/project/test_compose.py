@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 import rights
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 
 from tests import trust
 
@@ -53,7 +53,7 @@ def test_every_long_running_service_has_a_health_check():
     assert len(blocks) == 12
 
 
-def test_a_member_has_time_to_drain_before_docker_kills_it():
+def test_a_node_has_time_to_drain_before_docker_kills_it():
     (seconds,) = re.findall(r"^  stop_grace_period: (\d+)s$", FILE.read_text(encoding="utf-8"), re.MULTILINE)
     assert int(seconds) > Settings().drain_timeout
 
@@ -73,7 +73,7 @@ def test_no_url_contains_a_variable_because_compose_cannot_escape_it():
     assert re.findall(r"://\S*\$\S*", FILE.read_text(encoding="utf-8")) == []
 
 
-def test_the_members_get_the_documented_rights():
+def test_the_nodes_get_the_documented_rights():
     assert f"```sql{rights.GRANTS}```" in trust.PAGE
     assert trust.permissions("schedulers, workers") == rights.PERMISSIONS
 

@@ -15,14 +15,14 @@ from pathlib import Path
 import pytest
 from rota.sched.base.durations import seconds
 from rota.sched.base.urls import parse_broker
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 from rota.sched.store import open_store
 
 FILES = Path(__file__).resolve().parents[3] / "deploy"
 UNITS = FILES / "systemd"
 MANIFESTS = sorted((FILES / "kubernetes").glob("*.yaml"))
 SPARE = 20.0
-"""Seconds that a member may need after its drain, for example to leave while Postgres is slow."""
+"""Seconds that a node may need after its drain, for example to leave while Postgres is slow."""
 
 
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd-analyze is not installed")
@@ -63,7 +63,7 @@ def test_the_example_settings_are_valid():
             assert "sslmode=verify-full" in store.masked_url
 
 
-def test_supervisors_wait_until_members_have_drained():
+def test_supervisors_wait_until_nodes_have_drained():
     times = re.findall(r"^TimeoutStopSec=(.+)$", (UNITS / "rota-.service.d" / "common.conf").read_text(), re.MULTILINE)
     times += re.findall(r"terminationGracePeriodSeconds: (\d+)", (FILES / "kubernetes" / "rota.yaml").read_text())
     assert len(times) == 3
@@ -81,7 +81,7 @@ def test_the_commands_of_the_guide_name_units_files_and_resources_that_exist():
         assert re.search(rf"kind: {kind}\nmetadata:\s+\{{?name: {name}\b", applied)
 
 
-def test_the_home_of_the_members_is_not_hidden_from_them():
+def test_the_home_of_the_nodes_is_not_hidden_from_them():
     """libpq gives up TLS if it cannot look into the home folder."""
     unit = (UNITS / "rota-.service.d" / "common.conf").read_text()
     (state,) = re.findall(r"^StateDirectory=(.+)$", unit, re.MULTILINE)

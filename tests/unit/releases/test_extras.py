@@ -15,8 +15,8 @@ from rota.cli.commands import dev
 from rota.cli.commands import web as console
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
-from rota.sched.member import monitor
-from rota.sched.member.settings import Settings
+from rota.sched.node import monitor
+from rota.sched.node.settings import Settings
 from rota.sched.store import open_store
 
 ROOT = Path(__file__).resolve().parents[3]

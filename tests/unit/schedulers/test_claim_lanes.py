@@ -24,8 +24,8 @@ def order(walk):
 
 
 @given(st.sets(st.integers(1, 1000), min_size=1, max_size=80))
-def test_schedulers_share_all_partitions_evenly(members):
-    shares = {member: share(member, list(members)) for member in members}
+def test_schedulers_share_all_partitions_evenly(nodes):
+    shares = {node: share(node, list(nodes)) for node in nodes}
     assert sorted(part for parts in shares.values() for part in parts) == list(range(64))
     sizes = [len(parts) for parts in shares.values()]
     assert max(sizes) - min(sizes) <= 1

@@ -9,14 +9,14 @@ import pytest
 from rota.sched.base.errors import Unreachable
 from rota.sched.base.ids import new_job_id
 from rota.sched.broker.messages import Publish
-from rota.sched.member.stats import Stats
 from rota.sched.model.attempts import Dispatch
+from rota.sched.node.stats import Stats
 from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.store.values import Claimed, Fired
 
 from tests.conftest import BOUND
-from tests.unit.conftest import TICK, AnyStore, ScriptedLink, SilentPublisher
+from tests.unit.conftest import TICK, AnyStore, ScriptedConnection, SilentPublisher
 from tests.waiting import until_async
 
 DUE = datetime(2026, 1, 1, tzinfo=UTC)
@@ -28,8 +28,8 @@ def dispatched(number):
     return Dispatch(number, new_job_id(), TICK, "mail", "send", None)
 
 
-def a_dispatcher(link, publisher):
-    return Dispatcher(AnyStore(), link, publisher, 1, VALID, Depths(1), Stats(), batch=10, window=10)
+def a_dispatcher(connection, publisher):
+    return Dispatcher(AnyStore(), connection, publisher, 1, VALID, Depths(1), Stats(), batch=10, window=10)
 
 
 def answer(*numbers, firing=False):
@@ -40,14 +40,16 @@ async def claimed(*numbers):
     """A dispatcher that has claimed these dispatch numbers, and its publisher."""
     answers = [answer(*numbers), answer(), answer()]
     publisher = SilentPublisher()
-    dispatcher = a_dispatcher(ScriptedLink(claim=lambda *_: answers.pop(0)), publisher)
+    dispatcher = a_dispatcher(ScriptedConnection(claim=lambda *_: answers.pop(0)), publisher)
     await dispatcher.round()
     return dispatcher, publisher
 
 
 async def test_due_schedules_are_fired_in_the_round_that_finds_them():
     fired = Fired([dispatched(6)], [("job", "its schedule cannot be computed")], 3, 1)
-    dispatcher = a_dispatcher(ScriptedLink(claim=answer(5, firing=True), fire=fired), publisher := SilentPublisher())
+    dispatcher = a_dispatcher(
+        ScriptedConnection(claim=answer(5, firing=True), fire=fired), publisher := SilentPublisher()
+    )
     assert await dispatcher.round() == (2, 0.0)
     assert [message.message_id for message in publisher.published] == ["5", "6"]
     assert dispatcher.stats.to_json()["ended"] == {"skipped": 3, "cancelled": 1}
@@ -84,7 +86,7 @@ async def test_unconfirmed_messages_are_counted(outcome):
 
 async def test_a_claim_without_an_answer_ends_the_pipeline():
     """The membership ends as well. Other schedulers adopt the runs that the claim may have taken."""
-    dispatcher = a_dispatcher(ScriptedLink(claim=Unreachable("the answer is lost")), SilentPublisher())
+    dispatcher = a_dispatcher(ScriptedConnection(claim=Unreachable("the answer is lost")), SilentPublisher())
     with pytest.raises(Unreachable):
         await dispatcher.round()
 
@@ -133,12 +135,12 @@ async def test_a_drain_publishes_the_runs_whose_dispatch_was_cancelled():
 async def test_a_scheduler_without_a_valid_lease_claims_and_publishes_nothing():
     dispatcher, publisher = await claimed(5)
     publisher.answer(Publish.UNKNOWN)
-    dispatcher.trust = SimpleNamespace(valid=False)
+    dispatcher.lease = SimpleNamespace(valid=False)
     assert dispatcher.room == 0
     dispatcher.publish_again()
     await dispatcher.round()
     assert len(publisher.published) == 1
-    dispatcher.trust = VALID
+    dispatcher.lease = VALID
     dispatcher.publish_again()
     await dispatcher.round()
     assert len(publisher.published) == 2
@@ -154,7 +156,7 @@ async def test_dispatch_numbers_that_fall_back_are_reported_until_they_rise_agai
 async def test_a_returned_message_wakes_a_sleeping_scheduler(monkeypatch):
     monkeypatch.setattr("rota.sched.scheduler.dispatch.AGAIN_SECONDS", 0.01)
     answers = itertools.chain([answer(5)], itertools.repeat(Claimed([], 1000.0, firing=False, queues=None)))
-    dispatcher = a_dispatcher(ScriptedLink(claim=lambda *_: next(answers)), publisher := SilentPublisher())
+    dispatcher = a_dispatcher(ScriptedConnection(claim=lambda *_: next(answers)), publisher := SilentPublisher())
     running = asyncio.create_task(dispatcher.run(BOUND))
     for n in (1, 2):
         await until_async(lambda n=n: len(publisher.published) >= n)
@@ -164,7 +166,7 @@ async def test_a_returned_message_wakes_a_sleeping_scheduler(monkeypatch):
 
 async def test_while_the_store_is_quiet_other_duties_pause_until_the_next_claim():
     quiet = Claimed([], 5.0, firing=False, queues=None, quiet=True)
-    dispatcher = a_dispatcher(ScriptedLink(claim=quiet), SilentPublisher())
+    dispatcher = a_dispatcher(ScriptedConnection(claim=quiet), SilentPublisher())
     await dispatcher.round()
     pause = asyncio.create_task(dispatcher.pause(0))
     await asyncio.sleep(0.05)
@@ -186,7 +188,7 @@ async def test_a_round_that_hangs_ends_the_membership():
 async def test_a_scheduler_that_cannot_publish_claims_nothing(obstacle):
     dispatcher, publisher = await claimed(5)
     publisher.blocked = obstacle == "blocked"
-    dispatcher.trust = SimpleNamespace(valid=obstacle != "lease")
+    dispatcher.lease = SimpleNamespace(valid=obstacle != "lease")
     dispatcher.window = 1 if obstacle == "window" else 10
-    dispatcher.link = None
+    dispatcher.connection = None
     assert (await dispatcher.round())[0] == 0

@@ -40,9 +40,7 @@ def test_every_place_has_a_path_to_an_end():
         assert reached & ended, start
 
 
-@pytest.mark.parametrize(
-    ("constraint", "names"), [("run_state", STATES), ("member_state", get_args(model.MemberState))]
-)
+@pytest.mark.parametrize(("constraint", "names"), [("run_state", STATES), ("member_state", get_args(model.NodeState))])
 def test_the_stores_check_constraint_lists_exactly_the_states(constraint, names):
     versions = resources.files("rota.sched.store.postgres.migrations")
     texts = [each.read_text("utf-8") for each in sorted(versions.iterdir(), key=str) if each.name.endswith(".sql")]

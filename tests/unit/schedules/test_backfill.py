@@ -14,7 +14,7 @@ from rota.sched.client import backfill as plan
 from rota.sched.model.planning import Beside
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store.common import backfill as steps
-from rota.sched.store.conformance.testbed import House
+from rota.sched.store.conformance.testbed import Cluster
 from rota.testing import Sandbox
 
 app = App("reports")
@@ -138,8 +138,8 @@ def test_a_backfilled_tick_is_unknown_and_not_missed_once_history_has_dropped_it
     assert backfilled(box, "2030-03-29", "2030-03-29") == ["03-29 02:00"]
     box.advance("16d")
     assert reasons(box) == ["pause"] * 4
-    with closing(House(SimpleNamespace(store=box.client.store))) as house:
-        house.keep_house()  # the sandbox itself keeps all history
+    with closing(Cluster(SimpleNamespace(store=box.client.store))) as cluster:
+        cluster.run_housekeeping()  # the sandbox itself keeps all history
     assert reasons(box) == ["unknown"] * 5
 
 

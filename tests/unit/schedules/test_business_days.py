@@ -13,7 +13,7 @@ import pytest
 from dateutil.relativedelta import relativedelta
 from rota import Calendar, Schedule, UsageError, cron, every, rrule
 from rota.sched.model.planning import Due, TickPlan
-from rota.sched.timing.edit import Place, amend
+from rota.sched.timing.edit import TimingState, amend
 from rota.sched.timing.plan import new_run
 from rota.sched.timing.recompute import corrected, zone_mark
 from rota.sched.timing.schedule import as_given
@@ -144,7 +144,7 @@ def test_a_rolled_schedule_can_start_far_ahead():
 
 def test_an_interval_that_loses_its_calendar_returns_to_its_day():
     old = every("7d", calendar="DE", roll="next").anchored(utc("2030-04-15 09:00"))
-    place = Place(utc("2030-04-23 09:00"), utc("2030-04-23 09:00"), utc("2030-04-15 09:00"), paused=False, live=0)
+    place = TimingState(utc("2030-04-23 09:00"), utc("2030-04-23 09:00"), utc("2030-04-15 09:00"), paused=False, live=0)
     assert amend(old, every("7d"), "job", place, utc("2030-04-16")).settled.next == utc("2030-04-22 09:00")
 
 
@@ -249,5 +249,5 @@ def test_the_newest_release_of_holidays_decides():
 )
 def test_an_edit_counts_a_rolled_run_for_its_own_month(old, new, cursor, now, expected):
     old, new = (cron(text, calendar=roll and "DE", roll=roll) for text, roll in (old, new))
-    place = Place(utc(cursor), utc(cursor), utc("2030-01-01"), paused=False, live=0)
+    place = TimingState(utc(cursor), utc(cursor), utc("2030-01-01"), paused=False, live=0)
     assert amend(old, new, "job", place, utc(now)).settled.next == utc(expected)

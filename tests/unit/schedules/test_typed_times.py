@@ -10,7 +10,7 @@ from rota.cli.options import moment
 from rota.sched.base.durations import seconds
 from rota.sched.base.time_syntax import ABBREVIATIONS
 from rota.sched.gateway import schemas
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 from rota.sched.timing.schedule import when_from_json
 from rota.sched.timing.zones import zone
 from typer.testing import CliRunner

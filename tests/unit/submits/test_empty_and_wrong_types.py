@@ -40,12 +40,12 @@ from rota.sched.gateway import commands as amqp
 from rota.sched.gateway import schemas
 from rota.sched.handlers.handler import HandlerOptions
 from rota.sched.handlers.signature import check_args
-from rota.sched.member.settings import Settings
 from rota.sched.model.access import Right
 from rota.sched.model.filters import JobKeywords, RunKeywords, Which
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import OWN
 from rota.sched.model.request import Options
+from rota.sched.node.settings import Settings
 from rota.sched.timing.schedule import Schedule
 from rota.testing import Sandbox
 from typer.testing import CliRunner

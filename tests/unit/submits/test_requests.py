@@ -165,7 +165,7 @@ class ScriptedStore:
             return answer or [JobRef(job.id, duplicate=False) for job in jobs]
             yield
 
-        return Transaction("submit", steps, pinned=True)
+        return Transaction("submit", steps, use_indexes=True)
 
 
 def run_plan(plan):
@@ -181,7 +181,7 @@ def run_plan(plan):
                 pauses.append(order)
                 outcome = None
             else:
-                next(order[1].steps() if isinstance(order, tuple) else order.steps())
+                next(order[1].queries() if isinstance(order, tuple) else order.queries())
         except StopIteration as done:
             outcome = done.value
         except Unreachable as error:

@@ -146,7 +146,7 @@ def test_wait_raises_if_a_worker_of_0_6_has_not_kept_the_result(reason, result, 
         worker = SimulatedWorker(client, shop)
         begun = worker.begin(*SimulatedScheduler(client).claim()).run
         client.run(client.store.settle([End(begun.key, begun.fence, "succeeded", reason, result)]))
-        client.run(client.store.leave(worker.member))
+        client.run(client.store.leave(worker.node))
         with pytest.raises(ResultLost, match=f"has succeeded, but .*{re.escape(why)}") as lost:
             client.wait(job, 0)
         assert (lost.value.run, lost.value.reason) == (str(begun.key), reason or NEVER_CAME)

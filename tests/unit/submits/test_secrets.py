@@ -31,9 +31,9 @@ from rota import (
 from rota.sched.base.masks import mask_text
 from rota.sched.handlers.handler import Handler
 from rota.sched.handlers.signature import check_args
-from rota.sched.member.settings import Settings
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.request import args_text
+from rota.sched.node.settings import Settings
 from rota.testing import Sandbox
 
 OLD, NEW = "old-" * 8, "new-" * 8

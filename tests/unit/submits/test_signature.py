@@ -336,10 +336,10 @@ def test_the_quick_check_accepts_only_calls_that_the_full_checks_accept(name):
     def work(n: int, text: str = "", kind: Literal["x"] = "x") -> None: ...
 
     quick, full = App("quick").handler(work), App("full").handler(work)
-    full._arguments.surely_valid = lambda _: False
-    assert quick._arguments.surely_valid({"n": 1, "text": "a"})
+    full._arguments.plainly_valid = lambda _: False
+    assert quick._arguments.plainly_valid({"n": 1, "text": "a"})
     for args in [{**others, name: value} for value in ARGUMENTS for others in ({}, {"n": 1})]:
-        if quick._arguments.surely_valid(args):
+        if quick._arguments.plainly_valid(args):
             assert quick.call(**args).args == full.call(**args).args
 
 

@@ -276,7 +276,7 @@ def test_an_async_request_waits_in_line_no_longer_than_its_time_limit(stores):
                 *(awaited.submit(Call("note", {}, "shop")) for _ in range(5)), return_exceptions=True
             )
 
-        with client._link._own.get()[1]:  # a request of another thread hangs
+        with client._connection._own.get()[1]:  # a request of another thread hangs
             errors = asyncio.run(five())
     assert [type(error) for error in errors] == [Unreachable] * 5
     assert stored(stores[0]) == 0

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 from rota.sched.handlers.context import CURRENT
-from rota.sched.member.stats import Stats
+from rota.sched.node.stats import Stats
 from rota.workers.execution import blocked_loop
 from rota.workers.execution.blocked_loop import WorkerHeartbeat, blocker
 from rota.workers.execution.context import RunContext
@@ -45,9 +45,9 @@ async def test_only_coroutines_that_may_have_blocked_the_loop_are_charged(monkey
     cause, same, other, thread, once = (a_run(handlers[n]) for n in (0, 0, 1, 2, 3))
     once.started = 1.0  # a hand-back would start it a second time
     written = []
-    link = SimpleNamespace(run=lambda txn: written.extend(txn[1][0]))
+    connection = SimpleNamespace(run=lambda txn: written.extend(txn[1][0]))
     store = AnyStore()
-    store.link = lambda _: link
+    store.connection = lambda _: connection
     running = dict(enumerate([cause, same, other, thread, once]))
     heartbeat = WorkerHeartbeat(store, 1, None, Stats(), beat=1.0, figures=None, running=running)
     monkeypatch.setattr(blocked_loop, "blocker", lambda: cause if known else None)

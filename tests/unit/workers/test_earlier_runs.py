@@ -4,13 +4,13 @@ from types import SimpleNamespace
 
 import pytest
 from rota.sched.base.ids import RunKey, new_job_id
-from rota.sched.broker.work import Work
+from rota.sched.broker.work import WorkItem
 from rota.sched.model.attempts import Begins, Dispatch, Standing
 from rota.workers.attempts.attempt import DeliveredRun
 from rota.workers.inbox import earlier_runs
 from rota.workers.inbox.messages import FairQueue
 
-from tests.unit.conftest import TICK, AnyStore, ScriptedLink, a_begun_run
+from tests.unit.conftest import TICK, AnyStore, ScriptedConnection, a_begun_run
 
 
 class Worker:
@@ -18,10 +18,14 @@ class Worker:
 
     def __init__(self, supply):
         self.now, self.inbox = 1000.0, FairQueue()
-        self.link = ScriptedLink(earlier_runs=lambda *args: [self._earlier() for _ in range(min(supply, args[-1]))])
-        self.earlier = earlier_runs.EarlierRuns(AnyStore(), self.link, self.inbox, ["work"])
+        self.connection = ScriptedConnection(
+            earlier_runs=lambda *args: [self._earlier() for _ in range(min(supply, args[-1]))]
+        )
+        self.earlier = earlier_runs.EarlierRuns(AnyStore(), self.connection, self.inbox, ["work"])
         self.plain = [RunKey(new_job_id(), TICK) for _ in range(1000)]
-        self.inbox.extend("mail", [DeliveredRun(object(), Work(*key, 1), key, "mail", 2000.0) for key in self.plain])
+        self.inbox.extend(
+            "mail", [DeliveredRun(object(), WorkItem(*key, 1), key, "mail", 2000.0) for key in self.plain]
+        )
 
     def _earlier(self):
         return Dispatch(2, new_job_id(), TICK, "mail", "work", None)
@@ -63,7 +67,7 @@ async def test_a_worker_asks_only_under_a_backlog_and_rarely_if_it_finds_nothing
     worker = make(supply=0)
     for _ in range(90):
         await worker.begin(1, waited)
-    assert len(worker.link.sent) == queries
+    assert len(worker.connection.sent) == queries
 
 
 async def test_an_earlier_run_that_another_worker_has_begun_has_no_message_to_settle(make):
@@ -101,8 +105,8 @@ async def test_the_queries_for_a_thousand_queues_take_a_fifth_of_the_time_and_re
         worker.now += 0.002
         return []
 
-    worker.earlier.link, began = ScriptedLink(earlier_runs=slowly), worker.now
-    batch = {key: DeliveredRun(object(), Work(*key, 1), key, f"q{n}", 0.0) for n, key in enumerate(worker.plain)}
+    worker.earlier.connection, began = ScriptedConnection(earlier_runs=slowly), worker.now
+    batch = {key: DeliveredRun(object(), WorkItem(*key, 1), key, f"q{n}", 0.0) for n, key in enumerate(worker.plain)}
     for _ in range(100):
         worker.now += 0.01
         await worker.earlier.swap_in(batch)

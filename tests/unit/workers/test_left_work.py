@@ -11,7 +11,7 @@ from rota.sched.handlers.context import CURRENT
 from rota.workers.attempts.tracebacks import traceback_of
 from rota.workers.concurrency import event_loop, left_work
 from rota.workers.concurrency.left_work import left_by, watch_generators, watch_pools
-from rota.workers.held_ends import report_of
+from rota.workers.deferred_ends import report_of
 
 from tests.waiting import BOUND, until, until_async
 

@@ -13,9 +13,9 @@ from rota.sched.broker.messages import Publish
 from rota.sched.broker.topology import MAX_DELAY, delay_route
 from rota.sched.client.show import _with_progress
 from rota.sched.handlers.handler import Handler
-from rota.sched.member.settings import Settings
-from rota.sched.member.stats import Stats
 from rota.sched.model.attempts import Begins, Standing
+from rota.sched.node.settings import Settings
+from rota.sched.node.stats import Stats
 from rota.workers import pipeline as module
 from rota.workers.attempts import slots
 from rota.workers.attempts.judge_attempt import describe
@@ -27,7 +27,7 @@ from tests.conftest import BOUND
 from tests.unit.conftest import (
     AnyStore,
     RecordingConsumer,
-    ScriptedLink,
+    ScriptedConnection,
     SilentPublisher,
     a_begun_run,
     a_delivered_attempt,
@@ -43,7 +43,7 @@ class Bench:
         self.delivered = self.attempt.delivered
         self.publisher, self.consumer, self.stats = SilentPublisher(), RecordingConsumer(), Stats()
         self.submitted, self.abandoned = [], []
-        self.link = ScriptedLink(settle={} if settle is None else settle, earlier_runs=[])
+        self.connection = ScriptedConnection(settle={} if settle is None else settle, earlier_runs=[])
         self.working = set()
         executor = SimpleNamespace(
             submit=self.submitted.extend,
@@ -54,17 +54,17 @@ class Bench:
             works=self.working.__contains__,
             gathering=SimpleNamespace(spared=0),
         )
-        self.trust = SimpleNamespace(valid=True)
+        self.lease = SimpleNamespace(valid=True)
         self.pipeline = Pipeline(
             AnyStore(),
-            self.link,
-            self.link,
+            self.connection,
+            self.connection,
             consumer=self.consumer,
             publisher=self.publisher,
             handlers={"work": SimpleNamespace(is_async=False, name="work", limit=None, repeatable=True, hosted=False)},
             execute=lambda _: executor,
-            member=1,
-            trust=self.trust,
+            node=1,
+            lease=self.lease,
             settings=Settings(concurrency=4),
             stats=self.stats,
             pools=None,
@@ -73,7 +73,7 @@ class Bench:
 
     async def begin(self, answer):
         """Begins one batch. The store gives this answer."""
-        self.link.answers["begin"] = answer
+        self.connection.answers["begin"] = answer
         self.pipeline.put(self.delivered)
         await self.pipeline._begin(await self.pipeline._next_batch())
 
@@ -112,7 +112,7 @@ async def test_a_run_whose_handler_works_on_keeps_its_place_in_the_store_but_not
     pipeline, attempt = bench.pipeline, bench.attempt
     bench.run(attempt)
     bench.working.add(attempt)
-    bench.link.run = AsyncMock(return_value=True)
+    bench.connection.run = AsyncMock(return_value=True)
     pipeline._judge([(attempt, attempt.end("retry"), None)])
     await until_async(lambda: attempt.progress)
     pipeline.release([attempt])
@@ -121,7 +121,7 @@ async def test_a_run_whose_handler_works_on_keeps_its_place_in_the_store_but_not
         assert ([end.kind for end in pipeline.last_ends()], pipeline._outbox) == (["retry"], [])
         return
     if until == "its limit goes":
-        bench.link.run.return_value = False
+        bench.connection.run.return_value = False
     else:
         bench.working.clear()
     await until_async(lambda: [end.kind for _, end in pipeline._outbox] == ["retry"])
@@ -132,7 +132,7 @@ async def test_a_run_that_hangs_shows_its_stack_and_its_log_while_others_wait_fo
     bench = Bench()
     pipeline, attempt = bench.pipeline, bench.attempt
     bench.working.add(attempt)
-    bench.link.run = AsyncMock(return_value=True)
+    bench.connection.run = AsyncMock(return_value=True)
     attempt.log = LogBuffer(size)
     for n in range(3000):
         attempt.log.add(0.0, "INFO", "bank", f"dialling {n}")
@@ -280,7 +280,7 @@ async def test_a_drain_waits_for_a_begin_in_progress():
         await answer.wait()
         return Begins([bench.attempt.run], {})
 
-    bench.link.run = run
+    bench.connection.run = run
     bench.pipeline.put(bench.delivered)
     task = asyncio.create_task(bench.pipeline.begin_runs())
     await asyncio.wait_for(called.wait(), BOUND)
@@ -343,7 +343,7 @@ def test_a_worker_is_full_when_no_slot_has_been_free_for_a_while(clock):
 
 def test_nothing_begins_without_a_lease():
     bench = Bench()
-    bench.trust.valid = False
+    bench.lease.valid = False
     assert bench.pipeline.slots.room() == 0
 
 
@@ -363,7 +363,7 @@ async def test_nothing_is_acknowledged_while_the_store_is_unreachable():
     await until_async(lambda: bench.attempt.end_sent)
     assert (bench.consumer.settled, bench.publisher.published) == ([], [])
     assert not bench.pipeline.written
-    bench.link.answers["settle"] = {}
+    bench.connection.answers["settle"] = {}
     await until_async(lambda: bench.pipeline.written)
     assert bench.consumer.settled == ["ack"]
     task.cancel()
@@ -378,10 +378,10 @@ async def test_an_end_that_the_store_rejects_does_not_affect_the_rest_of_its_bat
             raise UsageError("a value")
         return {}
 
-    bench.link.answers["settle"] = settle
+    bench.connection.answers["settle"] = settle
     batch = [(bench.attempt, bench.attempt.end("succeeded", result="1")), (other, other.end("succeeded"))]
     assert await bench.pipeline._write(batch) == {}
-    assert bench.link.sent == ["settle"] * 4
+    assert bench.connection.sent == ["settle"] * 4
 
 
 async def test_a_retry_is_acknowledged_when_its_delayed_message_is_confirmed():
@@ -395,7 +395,7 @@ async def test_a_retry_is_acknowledged_when_its_delayed_message_is_confirmed():
 @pytest.mark.parametrize(("beyond", "redispatch"), [(0.0, False), (1.0, True)])
 async def test_a_retry_beyond_the_longest_delay_of_the_broker_is_left_to_the_store(beyond, redispatch):
     bench = Bench()
-    bench.link.answers["settle"] = lambda ends: {} if [end.redispatch for end in ends] == [redispatch] else None
+    bench.connection.answers["settle"] = lambda ends: {} if [end.redispatch for end in ends] == [redispatch] else None
     await bench.end("retry", seconds=MAX_DELAY + beyond)
     assert (len(bench.publisher.published), bench.consumer.settled) == ((0, ["ack"]) if redispatch else (1, []))
 
@@ -414,14 +414,14 @@ async def test_an_unconfirmed_deferral_does_not_acknowledge_the_message(outcome)
 async def test_a_refused_end_defers_the_message_if_its_run_is_alive(state):
     """For example, the store wrote the retry but its answer was lost. The run then has no other message."""
     bench = Bench()
-    bench.link.answers["settle"] = bench.stands(state, 1, fence=9, seconds=5.0)
+    bench.connection.answers["settle"] = bench.stands(state, 1, fence=9, seconds=5.0)
     await bench.end("retry", seconds=5.0)
     assert (len(bench.publisher.published), bench.consumer.settled) == (1, [])
 
 
 async def test_a_refused_end_begins_the_run_again_if_it_is_waiting():
     bench = Bench()
-    bench.link.answers["settle"] = bench.stands("waiting", 1)
+    bench.connection.answers["settle"] = bench.stands("waiting", 1)
     await bench.end("succeeded")
     assert (bench.pipeline.waiting, bench.consumer.settled) == (1, [])
 
@@ -429,7 +429,7 @@ async def test_a_refused_end_begins_the_run_again_if_it_is_waiting():
 async def test_a_handler_whose_commit_got_no_answer_has_succeeded_if_its_run_is_gone():
     """The lost answer raises an error, and the retry finds no run. This does not count as a refused write."""
     bench = Bench()
-    bench.link.answers["settle"] = bench.stands(None)
+    bench.connection.answers["settle"] = bench.stands(None)
     bench.attempt.commit = "sent"
     bench.attempt.handler = Handler(lambda: None, "tests", name="work")
     await bench.end("retry", seconds=5.0)
@@ -442,7 +442,7 @@ async def test_a_handler_whose_commit_got_no_answer_has_succeeded_if_its_run_is_
 @pytest.mark.parametrize(("state", "dispatch"), [(None, 0), ("waiting", 7)])
 async def test_a_refused_end_is_dropped_and_counted_if_the_run_ended_or_was_redispatched(state, dispatch):
     bench = Bench()
-    bench.link.answers["settle"] = bench.stands(state, dispatch)
+    bench.connection.answers["settle"] = bench.stands(state, dispatch)
     await bench.end("succeeded")
     assert bench.consumer.settled == ["ack"]
     assert bench.stats.to_json()["superseded"] == {"finish": 1}
@@ -450,7 +450,9 @@ async def test_a_refused_end_is_dropped_and_counted_if_the_run_ended_or_was_redi
 
 async def test_a_failure_after_a_cancel_request_is_stored_as_a_cancel():
     bench = Bench()
-    bench.link.answers["settle"] = bench.stands("running", 1, fence=bench.attempt.run.fence, cancel_requested=True)
+    bench.connection.answers["settle"] = bench.stands(
+        "running", 1, fence=bench.attempt.run.fence, cancel_requested=True
+    )
     await bench.end("retry", seconds=5.0, error="{}")
     assert (bench.consumer.settled, bench.publisher.published) == ([], [])
     ((_, end),) = bench.pipeline._outbox
@@ -459,13 +461,13 @@ async def test_a_failure_after_a_cancel_request_is_stored_as_a_cancel():
 
 async def test_the_end_of_a_locked_run_takes_no_slot_and_is_sent_until_it_is_stored():
     bench = Bench()
-    bench.link.answers["settle"] = bench.stands("running", 1, fence=bench.attempt.run.fence, locked=True)
+    bench.connection.answers["settle"] = bench.stands("running", 1, fence=bench.attempt.run.fence, locked=True)
     bench.run(bench.attempt)
     ending = asyncio.create_task(bench.pipeline.end_runs())
     bench.pipeline._end(bench.attempt, bench.attempt.end("succeeded"))
-    await until_async(lambda: len(bench.link.sent) > 1)
+    await until_async(lambda: len(bench.connection.sent) > 1)
     assert (bench.consumer.settled, bench.pipeline.slots.room(), bench.pipeline.idle) == ([], 4, False)
-    bench.link.answers["settle"] = {}
+    bench.connection.answers["settle"] = {}
     await until_async(lambda: bench.pipeline.idle)
     ending.cancel()
     assert bench.consumer.settled == ["ack"]
@@ -503,7 +505,7 @@ async def test_a_run_released_after_its_message_was_replaced_is_published_again_
 async def test_runs_are_doubtful_for_a_while_after_a_begin_without_an_answer(clock):
     """The store may still begin them while the statement runs. A refused begin has begun none."""
     bench, compared = Bench(), []
-    bench.link.answers["compare"] = lambda _, held, doubtful, __: compared.append((held, doubtful)) or set()
+    bench.connection.answers["compare"] = lambda _, held, doubtful, __: compared.append((held, doubtful)) or set()
     for error in (Superseded("taken for dead"), Unreachable("away")):
         with pytest.raises(type(error)):
             await bench.begin(error)
@@ -516,7 +518,7 @@ async def test_runs_are_doubtful_for_a_while_after_a_begin_without_an_answer(clo
 
 async def test_a_run_that_is_ours_only_according_to_the_store_is_doubtful():
     bench, compared = Bench(), []
-    bench.link.answers["compare"] = lambda _, __, doubtful, ___: compared.append(doubtful) or set()
+    bench.connection.answers["compare"] = lambda _, __, doubtful, ___: compared.append(doubtful) or set()
     for owner in (2, 1):
         await bench.begin(Begins([], bench.stands("running", 1, fence=5, owner=owner, seconds=9.0)))
         await bench.pipeline.compare()
@@ -528,7 +530,9 @@ async def test_a_cancel_request_is_followed_and_progress_is_stored_once():
     bench.run(bench.attempt)
     bench.attempt.progress = '{"fraction": 0.5}'
     stored = []
-    bench.link.answers["compare"] = lambda _, held, __, progress: stored.append([p.result for p in progress]) or held
+    bench.connection.answers["compare"] = lambda _, held, __, progress: (
+        stored.append([p.result for p in progress]) or held
+    )
     for _ in range(2):
         await bench.pipeline.compare()
     assert stored == [['{"fraction": 0.5}'], []]

@@ -1,4 +1,4 @@
-"""The probes that keep a server connection of a pooler free. The link here only takes time, or fails."""
+"""The probes that keep a server connection of a pooler free. The connection here only takes time, or fails."""
 
 import asyncio
 import gc

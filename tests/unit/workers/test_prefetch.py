@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 from rota.workers.prefetch import UNPACK_SECONDS, WIDE, Prefetch, wanted
 
 
@@ -44,7 +44,7 @@ class Bench:
 
     def __init__(self):
         self.calls, self.held = [], 0
-        self.trust = SimpleNamespace(valid=True, left=9.0)
+        self.lease = SimpleNamespace(valid=True, left=9.0)
         self.pipeline = SimpleNamespace(
             waiting=0,
             weighted=None,
@@ -59,7 +59,7 @@ class Bench:
             return_unstarted=lambda: None,
         )
         self.full = False
-        self.prefetch = Prefetch(self, self.pipeline, self.trust, ["mail"], Settings(concurrency=1))
+        self.prefetch = Prefetch(self, self.pipeline, self.lease, ["mail"], Settings(concurrency=1))
 
     async def consume(self, queue, prefetch, _):
         self.calls.append(("consume", queue, prefetch))

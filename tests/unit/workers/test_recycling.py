@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 from prometheus_client.core import CounterMetricFamily
 from rota.sched.base.errors import UsageError
-from rota.sched.member.settings import Settings
+from rota.sched.node.settings import Settings
 from rota.workers.processes import recycling, worker_processes
 from rota.workers.processes.process_metrics import ProcessMetrics
 

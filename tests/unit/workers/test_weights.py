@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from rota import App
 from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.broker.messages import Depth
-from rota.sched.member.settings import Settings
 from rota.sched.model.attempts import Begins
+from rota.sched.node.settings import Settings
 from rota.workers.inbox import messages
 from rota.workers.inbox.messages import AWAIT_SECONDS, WeightedQueue
 from rota.workers.inbox.weights import Strides
@@ -114,7 +114,7 @@ def weighted_bench():
 
 async def test_runs_get_threads_in_the_order_of_their_turns_and_unstarted_ones_keep_their_turns():
     bench, attempts = weighted_bench()
-    bench.link.answers["begin"] = Begins([attempt.run for attempt in reversed(attempts)], {})
+    bench.connection.answers["begin"] = Begins([attempt.run for attempt in reversed(attempts)], {})
     await bench.pipeline._begin(await bench.pipeline._next_batch())
     assert [each.run for each in bench.submitted] == [each.run for each in attempts]
     bench.pipeline.executor.unstarted = lambda: bench.submitted[1:]

@@ -32,7 +32,7 @@ def clock(monkeypatch):
 
 
 def test_the_pause_grows_while_processes_end_early_and_starts_again_after_a_healthy_time(clock):
-    place = worker_processes._Place(Process, healthy=15.0)
+    place = worker_processes._Supervised(Process, healthy=15.0)
 
     def pause_after(life):
         clock.now += life
@@ -74,7 +74,7 @@ def test_the_replacement_of_a_process_that_starts_slowly_may_be_slow_too(clock):
 
 
 def outgoing_place():
-    place = worker_processes._Place(Process, healthy=15.0)
+    place = worker_processes._Supervised(Process, healthy=15.0)
     place.process.state = State(serving=True, recycle_reason="has run enough jobs")
     place.tend()
     return place

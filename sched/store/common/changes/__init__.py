@@ -22,12 +22,12 @@ from rota.sched.store.common.limits.pauses import pause_limit
 from rota.sched.store.common.needs.graph import ANY_NUMBER, cancel_children, parts_of, pass_on_end
 from rota.sched.store.views import Filter
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 __all__ = ["LockedJob", "Paused", "StoredJob", "carry_out", "discard_if_blocking", "end_future", "note_declared"]
 
 
-def carry_out(store: Store, target: str, change: Change[Any]) -> Steps[Any]:
+def carry_out(store: Store, target: str, change: Change[Any]) -> Queries[Any]:
     """Applies a change to the job, run or queue `target`."""
     if isinstance(change, Pause | Resume) and change.queue:
         yield from store.lock_turns()
@@ -51,13 +51,13 @@ def carry_out(store: Store, target: str, change: Change[Any]) -> Steps[Any]:
     return (yield from LockedJob.of(store, job_id, row).carry_out(change))
 
 
-def _has_key(store: Store, text: str) -> Steps[bool]:
+def _has_key(store: Store, text: str) -> Queries[bool]:
     with suppress(NotFound):
         return bool((yield from find_job(store, text)))
     return False
 
 
-def end_future(store: Store, job_id: str, row: StoredJob, why: str) -> Steps[Cancelled]:
+def end_future(store: Store, job_id: str, row: StoredJob, why: str) -> Queries[Cancelled]:
     """Ends a locked schedule, and leaves its live runs alone. Raises Refused for a one-off job.
 
     The job's pause ends with its row. So if that pause applies to any run, the runs take it over, until a user resumes them.
@@ -75,7 +75,7 @@ def end_future(store: Store, job_id: str, row: StoredJob, why: str) -> Steps[Can
     return Cancelled(True, 0, 0, 0, remaining=row.live)
 
 
-def _cancel(store: Store, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
+def _cancel(store: Store, job_id: str, tick: str | None, change: Cancel) -> Queries[Cancelled]:
     """Cancels a job or one of its runs, with the members and children that exist only for them.
 
     If the store finds neither the job nor a run of it, this tries once more. A concurrent pause or update can turn a
@@ -99,7 +99,7 @@ def _cancel(store: Store, job_id: str, tick: str | None, change: Cancel) -> Step
     return done
 
 
-def _cancel_members(store: Store, waiter: str, change: Cancel, children: Collection[str]) -> Steps[tuple[str, ...]]:
+def _cancel_members(store: Store, waiter: str, change: Cancel, children: Collection[str]) -> Queries[tuple[str, ...]]:
     """Cancels the parts of a cancelled job, except for `children`, and returns their ids. Dead ones stay dead."""
     own, cancelled = Cancel(f"job {waiter}", "the job that needs it was cancelled", running=change.running), list[str]()
     parts = sorted({*(yield from parts_of(store, waiter, ANY_NUMBER))} - {*children})
@@ -117,7 +117,7 @@ def _cancel_members(store: Store, waiter: str, change: Cancel, children: Collect
     return tuple(sorted(cancelled))
 
 
-def discard_if_blocking(store: Store, job_id: str, tick: str | None, why: str) -> Steps[bool]:
+def discard_if_blocking(store: Store, job_id: str, tick: str | None, why: str) -> Queries[bool]:
     """Discards a dead job if it blocks the later jobs of its order key, which run one after the other.
 
     So cancelling that job lets the next one start. Returns whether the job was discarded.
@@ -127,10 +127,10 @@ def discard_if_blocking(store: Store, job_id: str, tick: str | None, why: str) -
     runs = [
         RunKey(job_id, run["scheduled_for"]) for run in (yield from store.rows("dead", Filter(job=job_id, tick=tick)))
     ]
-    return bool(runs and (yield from store.discard(DeadFilter(keys=runs), why).steps()).runs)
+    return bool(runs and (yield from store.discard(DeadFilter(keys=runs), why).queries()).runs)
 
 
-def _change_claimed(store: Store, job_id: str, change: Change[Any]) -> Steps[Any]:
+def _change_claimed(store: Store, job_id: str, change: Change[Any]) -> Queries[Any]:
     """Changes a job that has no row in the table `job` any more, because a scheduler has turned it into a run.
 
     `find_job` has already checked the sender's rights.

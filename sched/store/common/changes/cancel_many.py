@@ -17,7 +17,7 @@ from rota.sched.base.ids import split_run
 from rota.sched.model.declared_schedules import owner
 from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.store.common.needs.graph import pass_on_end
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 from rota.sched.store.views import Filter, Row, RowKind
 lazy from rota.sched.store.common.changes.statements import Target
 lazy from rota.sched.store.protocol import Store
@@ -30,7 +30,7 @@ def target_of(row: Row) -> Target:
 
 
 @transaction()
-def cancel_idle(store: Store, targets: Sequence[Target], which: Filter, change: Cancel) -> Steps[list[Target]]:
+def cancel_idle(store: Store, targets: Sequence[Target], which: Filter, change: Cancel) -> Queries[list[Target]]:
     """Cancels the idle targets that still match a filter, and returns them.
 
     which: the filter of the page that the targets are from. Without a page, the cancel keeps their order, and so stops at
@@ -48,7 +48,7 @@ def cancel_idle(store: Store, targets: Sequence[Target], which: Filter, change: 
         kinds["job"] -= {edge.waiter for edge in (yield from store.edges_to(members))}
     for kind, jobs in kinds.items():
         if jobs:
-            page = yield from store.find(kind, which if which.page else replace(which, jobs=sorted(jobs))).steps()
+            page = yield from store.find(kind, which if which.page else replace(which, jobs=sorted(jobs))).queries()
             if kind == "job":
                 jobs.difference_update((yield from _remembered(store, page.rows)))
             matching |= {each for each in map(target_of, page.rows) if each in idle and each[0] in jobs}
@@ -59,7 +59,7 @@ def cancel_idle(store: Store, targets: Sequence[Target], which: Filter, change: 
     return chosen
 
 
-def _remembered(store: Store, jobs: Sequence[Row]) -> Steps[set[str]]:
+def _remembered(store: Store, jobs: Sequence[Row]) -> Queries[set[str]]:
     """The ids of the schedules that an app declares, or whose names have a memory in their tenant or without one."""
     found, named = {job["id"] for job in jobs if owner(job["policy"])}, defaultdict[str | None, list[Row]](list)
     for job in filter(itemgetter("name"), jobs):
@@ -71,24 +71,24 @@ def _remembered(store: Store, jobs: Sequence[Row]) -> Steps[set[str]]:
     return found
 
 
-def cancel_idle_jobs(store: Store, ids: Sequence[str], change: Cancel) -> Steps[dict[str, Cancelled]]:
+def cancel_idle_jobs(store: Store, ids: Sequence[str], change: Cancel) -> Queries[dict[str, Cancelled]]:
     """Cancels whole jobs in their order, up to the first that is not idle or has several runs. Returns the results by id."""
     found, every = defaultdict[str, list["Target"]](list), Filter(limit=None)
     for kind in ("job", "run"):
         for target in map(target_of, (yield from store.rows(kind, replace(every, jobs=ids)))):
             found[target[0]].append(target)
     targets = [found[job][0] for job in takewhile(lambda job: len(found[job]) == 1, ids)]
-    done = yield from cancel_idle(store, targets, every, change).steps()
+    done = yield from cancel_idle(store, targets, every, change).queries()
     return {job: Cancelled(tick is None, int(tick is not None), 0, 0) for job, tick in done}
 
 
 @transaction()
-def cancel_idle_named(store: Store, names: Sequence[str], change: Cancel) -> Steps[dict[str, Cancelled]]:
+def cancel_idle_named(store: Store, names: Sequence[str], change: Cancel) -> Queries[dict[str, Cancelled]]:
     """Cancels jobs and runs (JOB@TICK) in their order, up to the first that is not idle, or not named by a full id."""
     targets: dict[Target, str] = {}
     for name in names:
         if not _BY_ID.fullmatch(name) or (target := split_run(name)) in targets:
             break
         targets[target] = name
-    done = (yield from cancel_idle(store, [*targets], Filter(limit=None), change).steps()) if targets else []
+    done = (yield from cancel_idle(store, [*targets], Filter(limit=None), change).queries()) if targets else []
     return {targets[job, tick]: Cancelled(tick is None, int(tick is not None), 0, 0) for job, tick in done}

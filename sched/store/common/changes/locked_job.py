@@ -48,19 +48,19 @@ from rota.sched.store.common.calls_by_name import announced, handler_of
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
 from rota.sched.store.common.watches import watch_again, watch_runs
-from rota.sched.timing.edit import Amended, Place, Switch, amend
+from rota.sched.timing.edit import Amended, Switch, TimingState, amend
 from rota.sched.timing.plan import Advance
 from rota.sched.timing.recompute import corrected, zone_mark
 from rota.sched.timing.schedule import Once, Schedule, When
 lazy from rota.sched.store.common.changes.statements import StoredJob
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 CHANGES = 20
 """The number of changes that a job's record keeps."""
 
 
-def note_declared(store: Store, job_id: str, row: StoredJob, *, cancelled: bool = False) -> Steps[Memory]:
+def note_declared(store: Store, job_id: str, row: StoredJob, *, cancelled: bool = False) -> Queries[Memory]:
     """Updates and returns the memory of a locked schedule. If it has none and no app declares it, it gets an empty one."""
     if row.name is None:
         return Memory()
@@ -85,7 +85,7 @@ def warn_if_declared(row: StoredJob, change: Update | Cancel) -> None:
         warn_user(text)
 
 
-def _set_pause(store: Store, name: str, change: Pause | Resume) -> Steps[PauseResult]:
+def _set_pause(store: Store, name: str, change: Pause | Resume) -> Queries[PauseResult]:
     """Pauses or resumes a locked job. A second pause changes nothing."""
     found = yield from store.lock_pause(name, queue=False)
     assert found is not None
@@ -105,9 +105,9 @@ def _definition(row: StoredJob) -> Definition:
     return Definition(row.handler, row.queue, row.tenant, args_text(row.args, sys.maxsize), when, policy)
 
 
-def _place(row: StoredJob) -> Place:
+def _place(row: StoredJob) -> TimingState:
     last = next(reversed(retimings(row.changes)), None)
-    return Place(
+    return TimingState(
         row.scheduled_for,
         row.next_run_at or row.scheduled_for,
         datetime.fromisoformat(last["at"]) if last else row.created_at,
@@ -128,13 +128,13 @@ class LockedJob:
     id: str
     row: StoredJob
     old: Definition
-    place: Place
+    place: TimingState
 
     @classmethod
     def of(cls, store: Store, job_id: str, row: StoredJob) -> LockedJob:
         return cls(store, job_id, row, _definition(row), _place(row))
 
-    def bound(self) -> Steps[LockedJob]:
+    def bound(self) -> Queries[LockedJob]:
         """Returns the job with its calendar, and with the cursor that a sweep would give it (`sweep_calendars.py`)."""
         if not isinstance(self.old.when, Schedule) or self.old.when.calendar is None:
             return self
@@ -147,7 +147,7 @@ class LockedJob:
                 row = row._replace(scheduled_for=tick, next_run_at=due, zone_data=mark)
         return LockedJob(self.store, self.id, row, replace(self.old, when=schedule), _place(row))
 
-    def carry_out(self, change: Change[Any]) -> Steps[Any]:
+    def carry_out(self, change: Change[Any]) -> Queries[Any]:
         if isinstance(change, Update):
             done = yield from (yield from self.bound())._update(change)  # noqa: SLF001 - the same class
             yield from write_receipt(
@@ -164,7 +164,7 @@ class LockedJob:
         counts = change.sender and not (isinstance(change, Update) and change.dry_run)
         return f"{(kind or type(change)).__name__} {self.id} {change.id}" if counts else None
 
-    def _done(self, change: Change[Any], *did: str) -> Steps[dict[str, Any] | None]:
+    def _done(self, change: Change[Any], *did: str) -> Queries[dict[str, Any] | None]:
         """The receipt or record of this change, if it has already been carried out as one of the kinds `did`."""
         if receipt := (yield from lock_receipt(self.store, self._receipt(change))):
             done = dict(zip(("version", "run", "changed", "digest"), receipt, strict=False))
@@ -177,12 +177,12 @@ class LockedJob:
             return None  # the record with this id belongs to that command
         return next((c for c in self.row.changes if c["id"] == change.id and c["did"] in did), None)
 
-    def _record(self, change: Change[Any], did: str, **more: Any) -> Steps[None]:
+    def _record(self, change: Change[Any], did: str, **more: Any) -> Queries[None]:
         at, reason = rfc3339(self.row.now), change.reason or None
         entry = {"id": change.id, "did": did, "by": change.by, "reason": reason, "at": at, **more}
         yield from self.store.note(self.id, entry, CHANGES)
 
-    def _pause(self, change: Pause | Resume) -> Steps[PauseResult]:
+    def _pause(self, change: Pause | Resume) -> Queries[PauseResult]:
         waits = bool(self.old.policy.needs)
         whole = waits and isinstance(change, Resume) and (yield from self.store.paused_waiters([self.id])).get(self.id)
         state = yield from _set_pause(self.store, self.id, change)
@@ -198,7 +198,7 @@ class LockedJob:
 
     # Extra runs.
 
-    def _trigger(self, change: Trigger) -> Steps[Triggered]:
+    def _trigger(self, change: Trigger) -> Queries[Triggered]:
         """Adds an extra run, scheduled for now. Raises Refused if the overlap policy forbids it next to a live run."""
         done = yield from self._done(change, "triggered")
         if done is not None:
@@ -216,7 +216,7 @@ class LockedJob:
             remedy = f"`rota explain {self.id}` lists them. Pause this job, or cancel it and submit it again"
             raise Refused(f"job {self.id} waits for other jobs, so its time cannot change: {remedy}")
 
-    def _run_now(self, policy: Policy) -> Steps[str]:
+    def _run_now(self, policy: Policy) -> Queries[str]:
         yield from self.store.add_run(self.id, self.row.now)
         yield from watch_runs(self.store, self.id, policy.to_json(), [rfc3339(self.row.now)], self.row.now)
         return rfc3339(self.row.now)
@@ -234,7 +234,7 @@ class LockedJob:
 
     # Updates.
 
-    def _update(self, change: Update) -> Steps[Edited]:
+    def _update(self, change: Update) -> Queries[Edited]:
         """Changes a job's definition, and computes its next tick.
 
         First runs or skips the ticks that were due under the old definition.
@@ -277,7 +277,7 @@ class LockedJob:
             next_ticks=edits.next_ticks(new.when, settled.next, plan.left),
         )
 
-    def _with_defaults(self, new: Definition, change: Update) -> Steps[Definition]:
+    def _with_defaults(self, new: Definition, change: Update) -> Queries[Definition]:
         """Gives the job its handler's priority or deadline if the update has removed its own."""
         removed = [name for name in DEFAULTS if name in change.parts and not change.parts[name]]
         if change.from_code or not removed:
@@ -286,14 +286,14 @@ class LockedJob:
         defaults = {name: row.options.get(name) for name in removed} if row else {}
         return replace(new, policy=new.policy.with_defaults(defaults))
 
-    def _with_calendar(self, new: Schedule) -> Steps[Schedule]:
+    def _with_calendar(self, new: Schedule) -> Queries[Schedule]:
         """Binds the new schedule. If it keeps its calendar, it gets the very definition that the old one has."""
         old = self.old.when
         if isinstance(old, Schedule) and old.days is not None and old.own_calendar == new.calendar is not None:
             return new.using(old.days)
         return (yield from held(self.store, new))
 
-    def _store(self, change: Update, new: Definition, version: int, plan: Amended) -> Steps[str | None]:
+    def _store(self, change: Update, new: Definition, version: int, plan: Amended) -> Queries[str | None]:
         """Carries out the plan of an update. Returns the extra run, if it adds one."""
         old = self.old
         revising = bool(self.place.live) and replace(new, when=old.when) != old
@@ -315,7 +315,7 @@ class LockedJob:
         yield from self.store.wake(self.id, at_once=bool(plan.ready or run or revising))
         return run
 
-    def _check_update(self, new: Definition, change: Update) -> Steps[None]:
+    def _check_update(self, new: Definition, change: Update) -> Queries[None]:
         """Rejects arguments that the handler cannot take, and changes to a job that the sender may not submit.
 
         Does not check arguments if no worker has announced the handler, or if several apps have it.
@@ -331,7 +331,7 @@ class LockedJob:
             if refusals:
                 raise refusals[0]
 
-    def _amended(self, new: Definition) -> Steps[Amended]:
+    def _amended(self, new: Definition) -> Queries[Amended]:
         place, now = self.place, self.row.now
         if isinstance(new.when, Once):
             at = new.when.at
@@ -345,7 +345,7 @@ class LockedJob:
             place = replace(place, backfilled=any(row.state != "skipped" for row in rows))
         return amend(old, new.when, self.id, replace(place, paused=self.row.paused), now)
 
-    def _settle(self, plan: Amended, new: When | None) -> Steps[None]:
+    def _settle(self, plan: Amended, new: When | None) -> Queries[None]:
         """Turns ticks that were due under the old definition into runs and history, as a claim does."""
         assert isinstance(new, Schedule)  # a one-off job has nothing to settle
         ticks = TickPlan(self.row.now)

@@ -15,13 +15,15 @@ from rota.sched.store.common.limits.admission import add_waits, limits_in_use
 from rota.sched.store.common.limits.hours import check_hours
 from rota.sched.store.common.limits.renew_gates import next_portion, store_limits
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 lazy from rota.sched.store.views import Row
 
 __all__ = ["add_waits", "change_limits", "limits_in_use"]
 
 
-def change_limits(store: Store, change: SetLimit | UnsetLimit | PauseLimit | EnforceLimits | None) -> Steps[list[Row]]:
+def change_limits(
+    store: Store, change: SetLimit | UnsetLimit | PauseLimit | EnforceLimits | None
+) -> Queries[list[Row]]:
     """Carries out a change. Without one, returns all limits, with the numbers of their active and waiting runs."""
     if change is None:
         return (yield from limits_in_use(store))

@@ -16,7 +16,7 @@ from rota.sched.model.urgent import priority_of
 from rota.sched.store.common.clean_ups import live_clean_ups
 from rota.sched.store.common.limits.hours import with_hours
 from rota.sched.store.common.limits.renew_gates import without_outdated
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 from rota.sched.store.views import Filter, Row
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.limits import StoredLimit
@@ -33,7 +33,7 @@ _COSTS = 200
 
 def limits_of(
     store: Store, gates: Iterable[str], known: Mapping[str, StoredLimit] | None = None
-) -> Steps[dict[str, StoredLimit]]:
+) -> Queries[dict[str, StoredLimit]]:
     """Returns `known`, plus the limits that these gates name.
 
     A key that is paused or has failed has its own entry among the limits (`pauses.py`). The result has these, too.
@@ -58,7 +58,7 @@ def limits_of(
 
 def _costs(
     store: Store, limits: Mapping[str, StoredLimit], gates: Iterable[str], most: int | None, priority: int = 0
-) -> Steps[dict[str, list[float]]]:
+) -> Queries[dict[str, list[float]]]:
     """The costs of the runs that `Store.cost_arguments` finds, for each of these gates that has a limit with a cost."""
     counted = {each: limit for each in gates if (limit := costly(limits, each))}
     costs: dict[str, list[float]] = {each: [] for each in counted}
@@ -69,7 +69,7 @@ def _costs(
     return costs
 
 
-def slots_with_costs(store: Store, limits: Mapping[str, StoredLimit], slots: Sequence[Slot]) -> Steps[list[Slot]]:
+def slots_with_costs(store: Store, limits: Mapping[str, StoredLimit], slots: Sequence[Slot]) -> Queries[list[Slot]]:
     """Adds its `cost` to each slot whose runs wait for a worker."""
     costs = yield from _costs(store, limits, (slot.limits for slot in slots if not slot.running), None)
     return [slot._replace(cost=sum(costs[slot.limits])) if slot.limits in costs else slot for slot in slots]
@@ -77,7 +77,7 @@ def slots_with_costs(store: Store, limits: Mapping[str, StoredLimit], slots: Seq
 
 def groups_with_costs(
     store: Store, limits: Mapping[str, StoredLimit], groups: Sequence[HeldGroup]
-) -> Steps[list[HeldGroup]]:
+) -> Queries[list[HeldGroup]]:
     """Adds `costs` to the groups that have some, and counts only the runs whose costs it has read."""
     costs = {}
     for priority in {group.priority for group in groups}:
@@ -97,7 +97,7 @@ def free_of(jobs: set[str], busy: Sequence[Any]) -> set[str]:
     return (idle - {job for job, _ in busy}) | {gates for job, gates in busy if job in idle and JOB + job in gates}
 
 
-def may_start(store: Store, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup]]:
+def may_start(store: Store, groups: Sequence[HeldGroup]) -> Queries[list[HeldGroup]]:
     """Leaves out the groups whose gates predate a change of limits, or whose runs would overlap a run of their job.
 
     Only jobs that forbid overlap are checked. They stay locked until the commit.
@@ -112,7 +112,7 @@ def may_start(store: Store, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup
 
 def _unfinished_before(
     store: Store, afters: Collection[str], *, drops: bool = False
-) -> Steps[dict[str, tuple[str, str]]]:
+) -> Queries[dict[str, tuple[str, str]]]:
     """Finds the values of `Policy.after` behind which a replaced job is running, or its clean-up has not ended.
 
     Returns for each the replaced job, and the job to wait for: the replaced job itself, or its clean-up.
@@ -135,9 +135,9 @@ def _unfinished_before(
 
 
 @transaction(reads=True)
-def keeps_others_out(store: Store, run: RunKey, *, surely: bool = False) -> Steps[bool]:
-    """Whether a run can make others wait: its replacement, or through `overlap` or a limit on running runs. `surely`: the caller knows that it can."""
-    if surely or (yield from store.replacements([run.job_id])):
+def keeps_others_out(store: Store, run: RunKey, *, has_gates: bool = False) -> Queries[bool]:
+    """Whether a run can make others wait: its replacement, or through `overlap` or a limit on running runs. `has_gates`: the caller knows that it can."""
+    if has_gates or (yield from store.replacements([run.job_id])):
         return True
     rows = yield from store.rows("run", Filter(job=run.job_id, tick=run.scheduled_for))
     texts = [json.dumps(row["limits"]) for row in rows if row["limits"]]
@@ -146,14 +146,14 @@ def keeps_others_out(store: Store, run: RunKey, *, surely: bool = False) -> Step
     return any(name.startswith(JOB) or (name in known and known[name].counts_running(key)) for name, key in gates)
 
 
-def limits_in_use(store: Store) -> Steps[list[Row]]:
+def limits_in_use(store: Store) -> Queries[list[Row]]:
     """All limits, with what waits for them."""
     known, now = (yield from with_hours(store, (yield from store.known_limits()))), (yield from store.clock())
     rows = overview(known, (yield from store.occupied()), (yield from store.held_groups(_ALL)), now) if known else []
     return [row for row in rows if row["paused"] or row["name"] != ALL_QUEUES]
 
 
-def add_waits(store: Store, runs: Iterable[Row]) -> Steps[None]:
+def add_waits(store: Store, runs: Iterable[Row]) -> Queries[None]:
     """Like `add_causes` for the held runs among these, and also counts the runs that are `ahead` of each."""
     held = [run for run in runs if run["state"] == "held"]
     yield from add_causes(store, held)
@@ -165,7 +165,7 @@ def add_waits(store: Store, runs: Iterable[Row]) -> Steps[None]:
         run["waits"]["ahead"] = min(latest[group], COUNTED)
 
 
-def add_causes(store: Store, held: list[Row]) -> Steps[None]:
+def add_causes(store: Store, held: list[Row]) -> Queries[None]:
     """Adds `waits` to each held run: the limit that it waits for, the reason, and a list of all such limits."""
     if not held:
         return
@@ -177,7 +177,7 @@ def add_causes(store: Store, held: list[Row]) -> Steps[None]:
         yield from _name_replaced(store, run)
 
 
-def _name_replaced(store: Store, run: Row) -> Steps[None]:
+def _name_replaced(store: Store, run: Row) -> Queries[None]:
     """Changes the cause `overlap` to `replaced`, if the run waits for the end of another job that it has replaced."""
     other = str(run["limits"][-1][0]).removeprefix(JOB)
     for cause in (run["waits"], *run["waits"].get("all", ())):

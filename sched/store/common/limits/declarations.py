@@ -14,36 +14,36 @@ from rota.sched.store.common.limits.renew_gates import next_portion, store_limit
 lazy from rota.sched.model.limits.gates import StoredLimit
 lazy from rota.sched.model.names import Announced, HandlerRow
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 
 def announce_handlers(
     store: Store,
     handlers: Sequence[HandlerRow],
-    members: list[int] | None,
-    write: Callable[[list[HandlerRow]], Steps[None]],
+    nodes: list[int] | None,
+    write: Callable[[list[HandlerRow]], Queries[None]],
     queues: Sequence[str] = (),
-) -> Steps[None]:
-    """Records that the workers `members` declare these handlers, and updates the limits to match.
+) -> Queries[None]:
+    """Records that the workers `nodes` declare these handlers, and updates the limits to match.
 
     `write` stores the handlers. Raises Refused if a worker that serves `queues` would mix up its jobs with another app's.
     """
     yield from store.lock_turns()
     rows = yield from store.announced(None)
     fleet, before = (yield from _fleet(store, rows)), {(row.app, row.name): row for row in rows}
-    if members is not None:
-        refuse_rivals(handlers, queues, members, rows, fleet)
-    yield from write([declare(each, before.get((each.app, each.name)), members, fleet) for each in handlers])
+    if nodes is not None:
+        refuse_rivals(handlers, queues, nodes, rows, fleet)
+    yield from write([declare(each, before.get((each.app, each.name)), nodes, fleet) for each in handlers])
     if (former := _names(rows)) or _any_on_dead(rows) or any(each.options.get("limit") for each in handlers):
         yield from settle_limits(store, former)
 
 
-def unsettled(store: Store, *, left: bool = False) -> Steps[bool]:
+def unsettled(store: Store, *, left: bool = False) -> Queries[bool]:
     """Whether `settle_limits` has something to do. Takes no lock."""
     return any((yield from _changes(store, (), left=left)))
 
 
-def settle_limits(store: Store, former: Collection[str] = (), *, left: bool = False) -> Steps[bool]:
+def settle_limits(store: Store, former: Collection[str] = (), *, left: bool = False) -> Queries[bool]:
     """Drops outdated declarations, and stores the limits that follow from the others.
 
     Returns whether a limit has changed.
@@ -61,7 +61,7 @@ def settle_limits(store: Store, former: Collection[str] = (), *, left: bool = Fa
     return bool(limits)
 
 
-def catch_up(store: Store) -> Steps[bool]:
+def catch_up(store: Store) -> Queries[bool]:
     """Applies a change of limits to the next batch of the runs that wait for limits (`renew_gates.py`).
 
     Returns whether the scheduler should continue at once.
@@ -79,7 +79,7 @@ def catch_up(store: Store) -> Steps[bool]:
 
 def _changes(
     store: Store, former: Collection[str], *, left: bool
-) -> Steps[tuple[list[Announced], dict[str, StoredLimit]]]:
+) -> Queries[tuple[list[Announced], dict[str, StoredLimit]]]:
     """The new rows of the handlers, and the new limits, as far as they differ from the stored ones."""
     rows = yield from store.announced(None)
     if not (names := {*former, *_names(rows)}) and not _any_on_dead(rows):
@@ -97,5 +97,5 @@ def _any_on_dead(rows: Sequence[Announced]) -> bool:
     return any("on_dead" in row.options for row in rows)
 
 
-def _fleet(store: Store, rows: Sequence[Announced]) -> Steps[Fleet]:
+def _fleet(store: Store, rows: Sequence[Announced]) -> Queries[Fleet]:
     return Fleet.of(rows, (yield from store.live_workers()), (yield from store.clock()))

@@ -25,17 +25,17 @@ from rota.sched.model.limits.gates import JOB
 from rota.sched.model.policy import stored_field
 from rota.sched.store.views import Filter, Row, RowKind
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 
-def _pending(store: Store, job_id: str) -> Steps[list[Row]]:
+def _pending(store: Store, job_id: str) -> Queries[list[Row]]:
     """Locks and reads the runs of a job that are not running."""
     ticks = set((yield from store.lock_pending(job_id)))
     runs = (yield from store.rows("run", Filter(job=job_id, limit=None))) if ticks else []
     return [run for run in runs if run["scheduled_for"] in ticks]
 
 
-def take_back(store: Store, job_id: str) -> Steps[bool]:
+def take_back(store: Store, job_id: str) -> Queries[bool]:
     """Turns the run of a one-off job into a job again, if it has never begun. Returns whether it did."""
     runs = yield from _pending(store, job_id)
     if len(runs) != 1 or not held.is_untouched(runs[0]) or held.is_paused(runs[0]) or runs[0].get("paused_by"):
@@ -46,7 +46,7 @@ def take_back(store: Store, job_id: str) -> Steps[bool]:
     return True
 
 
-def _is_tick(store: Store, run: Row) -> Steps[bool]:
+def _is_tick(store: Store, run: Row) -> Queries[bool]:
     """Whether the stored rows show that a run belongs to a schedule.
 
     They may not show it for the only run of an ended schedule. That run is treated like a one-off job.
@@ -62,7 +62,7 @@ def _is_tick(store: Store, run: Row) -> Steps[bool]:
     return found > 1
 
 
-def pause_runs(store: Store, job_id: str, change: Pause | Resume) -> Steps[PauseResult | None]:
+def pause_runs(store: Store, job_id: str, change: Pause | Resume) -> Queries[PauseResult | None]:
     """Pauses or resumes the runs of a job that no longer has a row in `job`.
 
     None if no run can be paused or resumed any more.
@@ -86,19 +86,19 @@ def pause_runs(store: Store, job_id: str, change: Pause | Resume) -> Steps[Pause
     return None
 
 
-def pause_ticks(store: Store, job_id: str) -> Steps[None]:
+def pause_ticks(store: Store, job_id: str) -> Queries[None]:
     """Pauses the runs of a locked schedule. A retry is paused when it would start."""
     runs = yield from _pending(store, job_id)
     yield from store.write_held(job_id, [held.paused(run) for run in runs if held.pauses_at_once(run)])
 
 
-def resume_ticks(store: Store, job_id: str) -> Steps[None]:
+def resume_ticks(store: Store, job_id: str) -> Queries[None]:
     """Resumes the held runs of a locked schedule."""
     runs = yield from _pending(store, job_id)
     yield from store.write_held(job_id, [held.resumed(run) for run in runs if held.is_paused(run)])
 
 
-def revise_ticks(store: Store, job_id: str, settled: Sequence[datetime]) -> Steps[None]:
+def revise_ticks(store: Store, job_id: str, settled: Sequence[datetime]) -> Queries[None]:
     """Gives the held ticks of a locked schedule its current arguments, queue and policy, and with them new limits.
 
     settled: the ticks that the update itself has turned into runs of the old definition.

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import new_job_id
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 lazy from rota.sched.model.limits import PauseLimit
 lazy from rota.sched.store.protocol import Store
 
@@ -31,7 +31,7 @@ class PauseChange(NamedTuple):
 _COLUMNS = ", ".join(PauseChange._fields)
 
 
-def record(store: Store, change: PauseLimit, now: datetime) -> Steps[None]:
+def record(store: Store, change: PauseLimit, now: datetime) -> Queries[None]:
     """Call this after `lock_turns`."""
     table, (kind, _, name) = f"{store.prefix}pause_change", change.name.partition(":")
     did = "resumed" if change.seconds == 0 else "paused"
@@ -43,7 +43,7 @@ def record(store: Store, change: PauseLimit, now: datetime) -> Steps[None]:
 
 
 @transaction(reads=True)
-def pause_changes(store: Store) -> Steps[list[PauseChange]]:
+def pause_changes(store: Store) -> Queries[list[PauseChange]]:
     """The record, the latest change first."""
     rows = yield store.query(f"select {_COLUMNS} from {store.prefix}pause_change {_LATEST_FIRST} limit {KEPT}")
     return [PauseChange(*row) for row in rows]

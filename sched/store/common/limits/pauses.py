@@ -16,7 +16,7 @@ from rota.sched.model.limits.groups import gates_in
 from rota.sched.store.common.limits import change_limits
 from rota.sched.store.common.limits.pause_changes import record
 from rota.sched.store.common.limits.renew_gates import store_limits
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.views import Row
 
@@ -24,7 +24,7 @@ PRUNE_EVERY, PRUNE_MOST = timedelta(minutes=1), 200
 """How often a limit's keys are checked for rows that are too old to matter, and how many one transaction deletes."""
 
 
-def carry_out_limit(store: Store, change: LimitChange | None) -> Steps[list[Row]]:
+def carry_out_limit(store: Store, change: LimitChange | None) -> Queries[list[Row]]:
     """Applies any change to a limit. Without one, returns all limits."""
     if isinstance(change, ReportOutcomes) or (isinstance(change, PauseLimit) and change.key is not None):
         yield from change_circuit(store, change)
@@ -35,7 +35,7 @@ def carry_out_limit(store: Store, change: LimitChange | None) -> Steps[list[Row]
     return []
 
 
-def change_circuit(store: Store, change: PauseLimit | ReportOutcomes) -> Steps[None]:
+def change_circuit(store: Store, change: PauseLimit | ReportOutcomes) -> Queries[None]:
     """Applies a worker's report of outcomes to a circuit breaker, or pauses or resumes one key of a limit."""
     now, name, key = (yield from store.lock_turns()), change.name, change.key
     row_name = name if key is None else key_row(name, key)
@@ -70,7 +70,7 @@ def change_circuit(store: Store, change: PauseLimit | ReportOutcomes) -> Steps[N
             yield from store.withdraw_groups(name, published)
 
 
-def _prune(store: Store, limit: StoredLimit, now: datetime) -> Steps[dict[str, StoredLimit]]:
+def _prune(store: Store, limit: StoredLimit, now: datetime) -> Queries[dict[str, StoredLimit]]:
     """The rows to write in order to delete a limit's *idle* keys, whose last pause and failure are too old to matter.
 
     An empty `StoredLimit` deletes its row. The result also stores the time of this cleanup in the limit's state, under
@@ -89,13 +89,13 @@ def _prune(store: Store, limit: StoredLimit, now: datetime) -> Steps[dict[str, S
     return {**{name: StoredLimit(name) for name in idle}, limit.name: replace(limit, state=state)}
 
 
-def _key_rows(store: Store, name: str) -> Steps[list[StoredLimit]]:
+def _key_rows(store: Store, name: str) -> Queries[list[StoredLimit]]:
     known = yield from store.known_limits()
     return [row for row in known.values() if row.name.startswith(KEY_ROW) and row.own["limit"] == name]
 
 
-@transaction(pinned=True)
-def forget_pause_of_all(store: Store) -> Steps[None]:
+@transaction(use_indexes=True)
+def forget_pause_of_all(store: Store) -> Queries[None]:
     """Deletes the limit ALL_QUEUES once its pause has run out, so that runs no longer have to pass it."""
     if (yield from store.named_limits([ALL_QUEUES])):
         now = yield from store.lock_turns()
@@ -104,7 +104,7 @@ def forget_pause_of_all(store: Store) -> Steps[None]:
             yield from store_limits(store, {ALL_QUEUES: limit}, {ALL_QUEUES: StoredLimit(ALL_QUEUES)})
 
 
-def pause_limit(store: Store, change: PauseLimit) -> Steps[PauseResult]:
+def pause_limit(store: Store, change: PauseLimit) -> Queries[PauseResult]:
     """Pauses or resumes a whole limit. A resume also deletes the rows of its keys.
 
     The pause of a queue is the pause of its limit `queue:NAME`. If that pause has no end, the queue's flag `paused` is set, too.

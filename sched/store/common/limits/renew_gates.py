@@ -13,7 +13,7 @@ from rota.sched.model.limits.groups import gates_in
 lazy from rota.sched.model.limits.admission import HeldGroup
 lazy from rota.sched.model.limits.gates import StoredLimit
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 PORTION = 1000
 """The most runs that one transaction looks at."""
@@ -30,7 +30,7 @@ class Progress(NamedTuple):
     again: bool = False
 
 
-def store_limits(store: Store, old: Mapping[str, StoredLimit], new: Mapping[str, StoredLimit]) -> Steps[None]:
+def store_limits(store: Store, old: Mapping[str, StoredLimit], new: Mapping[str, StoredLimit]) -> Queries[None]:
     """Stores limits, and applies their new rules and gates to the runs that wait."""
     yield from store.write_limits(new)
     reach_changed = any(_reach(old.get(name)) != _reach(limit) for name, limit in new.items())
@@ -59,7 +59,7 @@ def _rules(limit: StoredLimit) -> object:
     return {**limit.code, "except": None}, limit.own, limit.state.get("until", "")
 
 
-def request_pass(store: Store) -> Steps[None]:
+def request_pass(store: Store) -> Queries[None]:
     """Asks the schedulers for a pass over all held runs.
 
     They finish the current pass first, so frequent changes starve no run.
@@ -68,7 +68,7 @@ def request_pass(store: Store) -> Steps[None]:
     yield from store.note_renewal(progress._replace(again=True))
 
 
-def next_portion(store: Store) -> Steps[bool]:
+def next_portion(store: Store) -> Queries[bool]:
     """Does the next batch of the pass, if there is one.
 
     Returns whether runs are left. The caller must have called `lock_turns`.
@@ -84,7 +84,7 @@ def next_portion(store: Store) -> Steps[bool]:
     return after is not None
 
 
-def without_outdated(store: Store, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup]]:
+def without_outdated(store: Store, groups: Sequence[HeldGroup]) -> Queries[list[HeldGroup]]:
     """Leaves out the groups whose gates are still outdated, because their runs would be chosen but could not start.
 
     So that no run overtakes an older one, a group is also left out if an outdated group has an older run with one of

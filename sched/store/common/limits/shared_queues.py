@@ -1,7 +1,7 @@
 """The weights of queues that share a limit, and whether they have workers.
 
-`find_turns.look` divides the free slots among queues by weight, and takes slots back from queues without workers. The
-weights and the numbers of consumers come from the *figures*: the statistics that members report with their heartbeats.
+`next_starts.look` divides the free slots among queues by weight, and takes slots back from queues without workers. The
+weights and the numbers of consumers come from the *figures*: the statistics that nodes report with their heartbeats.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -12,10 +12,10 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.model.limits.groups import Slot, gates_in, queue_in
 lazy from rota.sched.model.limits import StoredLimit
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 FRESH = timedelta(seconds=1)
-"""A scheduler reads the figures of members at most this often."""
+"""A scheduler reads the figures of nodes at most this often."""
 PATIENCE = timedelta(seconds=3)
 """In a queue without workers, a published run keeps its slot for this long, because the figures may not include a new worker yet.
 """
@@ -23,7 +23,7 @@ PATIENCE = timedelta(seconds=3)
 
 @dataclass
 class SharedQueues:
-    """The state of queues, as members have reported it.
+    """The state of queues, as nodes have reported it.
 
     unserved: the queues for which the broker has no consumer.
     yielding: the unserved queues whose runs have given their slots to other queues. They get no slot until they have a
@@ -35,9 +35,9 @@ class SharedQueues:
     yielding: set[str] = field(default_factory=set)
     _read_at: datetime | None = None
 
-    def refresh(self, store: Store, now: datetime) -> Steps[None]:
+    def refresh(self, store: Store, now: datetime) -> Queries[None]:
         if self._read_at is None or abs(now - self._read_at) >= FRESH:
-            figures, self._read_at = (yield from store.figures().steps()), now
+            figures, self._read_at = (yield from store.figures().queries()), now
             self.weights = {queue: weight for each in figures for queue, weight in each.get("weights", {}).items()}
             consumers = [
                 (queue, depth["consumers"]) for each in figures for queue, depth in each.get("queues", {}).items()

@@ -4,12 +4,12 @@ from collections import defaultdict
 from collections.abc import Mapping
 
 from rota.sched.model.limits.pace import after_spending, rated
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 lazy from rota.sched.store.protocol import Store
 
 
 @transaction()
-def spend(store: Store, amounts: Mapping[tuple[str, str], float]) -> Steps[None]:
+def spend(store: Store, amounts: Mapping[tuple[str, str], float]) -> Queries[None]:
     """Makes later starts wait until the rates have covered these amounts, which are given by limit and key.
 
     Skips a limit that the store does not have, or whose rates count starts.

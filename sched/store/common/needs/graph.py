@@ -12,7 +12,7 @@ from rota.sched.model.needs import ADDED, OPEN, Edge, OpenEdge
 from rota.sched.store.views import Filter
 lazy from rota.sched.model.steps import Step
 lazy from rota.sched.store.protocol import Store
-lazy from rota.sched.store.transaction import Steps
+lazy from rota.sched.store.transaction import Queries
 
 MOST_REPLACED = 10_000
 """The most members that `on_conflict="replace"` cancels along with their waiter.
@@ -23,7 +23,7 @@ ANY_NUMBER = 2**30
 """The limit of `parts_of` for a cancel and a pause."""
 
 
-def above(store: Store, ids: Iterable[str], *, until_regardless: bool = False) -> Steps[list[Edge]]:
+def above(store: Store, ids: Iterable[str], *, until_regardless: bool = False) -> Queries[list[Edge]]:
     """All edges above these jobs: those to their waiters, to the waiters of these waiters, and so on."""
     found, seen = list["Edge"](), set(ids)
     level = seen
@@ -58,7 +58,7 @@ def reached(start: Iterable[str], steps: Iterable[tuple[str, str]]) -> list[str]
     return found
 
 
-def abandoned(store: Store, waiters: Collection[str], edges: Sequence[Edge]) -> Steps[set[str]]:
+def abandoned(store: Store, waiters: Collection[str], edges: Sequence[Edge]) -> Queries[set[str]]:
     """The waiters that are cancelled, or that belong only to cancelled batches.
 
     `edges` is the result of `above` for them.
@@ -74,7 +74,7 @@ def abandoned(store: Store, waiters: Collection[str], edges: Sequence[Edge]) -> 
     return over.intersection(waiters)
 
 
-def parts_of(store: Store, batch: str, most: int = MOST_REPLACED) -> Steps[list[str]]:
+def parts_of(store: Store, batch: str, most: int = MOST_REPLACED) -> Queries[list[str]]:
     """The members and children at all depths that exist only for a job, and have not ended.
 
     A cancel, a pause and a replacement reach these *parts*. Raises Refused if there are more than `most`.
@@ -91,7 +91,7 @@ def parts_of(store: Store, batch: str, most: int = MOST_REPLACED) -> Steps[list[
     return (yield from _unshared(store, batch, parts - {batch}, calls))
 
 
-def left_of(store: Store, call_id: str, wanted: Collection[str] = (*OPEN, "dead")) -> Steps[dict[str, str]]:
+def left_of(store: Store, call_id: str, wanted: Collection[str] = (*OPEN, "dead")) -> Queries[dict[str, str]]:
     """The jobs in the `wanted` states that exist only for a call. It looks below each job that has not succeeded.
 
     It leaves out the successes of a level whose edges are all closed, because their handlers have ended.
@@ -111,7 +111,7 @@ def left_of(store: Store, call_id: str, wanted: Collection[str] = (*OPEN, "dead"
     return {job: states[job] for job in parts if states[job] in wanted}
 
 
-def cancel_children(store: Store, parents: Collection[str], *, running: bool = False) -> Steps[tuple[str, ...]]:
+def cancel_children(store: Store, parents: Collection[str], *, running: bool = False) -> Queries[tuple[str, ...]]:
     """Cancels the live jobs that exist only for the calls of these jobs' cancelled runs, and returns their ids.
 
     Call it in the transaction of the cancel, after the cancel. Dead children stay dead.
@@ -129,7 +129,7 @@ def cancel_children(store: Store, parents: Collection[str], *, running: bool = F
     return tuple(cancelled)
 
 
-def _is_cancelled(store: Store, run: RunKey) -> Steps[bool]:
+def _is_cancelled(store: Store, run: RunKey) -> Queries[bool]:
     """Whether a run has ended as cancelled, or gets no further attempt."""
     for kind in ("run", "dead", "history"):
         for row in (yield from store.rows(kind, Filter(jobs=[run.job_id], tick=run.scheduled_for, limit=1))):
@@ -137,7 +137,7 @@ def _is_cancelled(store: Store, run: RunKey) -> Steps[bool]:
     return False
 
 
-def unfinished_below(store: Store, call_id: str) -> Steps[set[str]]:
+def unfinished_below(store: Store, call_id: str) -> Queries[set[str]]:
     """The jobs at all depths that a call waits for, and that have not succeeded. Other jobs may wait for them, too."""
     found, level = set[str](), {call_id}
     while level:
@@ -148,7 +148,7 @@ def unfinished_below(store: Store, call_id: str) -> Steps[set[str]]:
     return found
 
 
-def _unshared(store: Store, top: str, parts: set[str], calls: Mapping[str, str]) -> Steps[list[str]]:
+def _unshared(store: Store, top: str, parts: set[str], calls: Mapping[str, str]) -> Queries[list[str]]:
     """The parts of `top` that no other job waits for, directly or not. `calls` has the parent of each of their calls."""
     pairs = [(calls.get(edge.waiter, edge.waiter), edge.member) for edge in (yield from store.edges_to(sorted(parts)))]
     others = {waiter for waiter, _ in pairs} - parts - {top}
@@ -156,7 +156,7 @@ def _unshared(store: Store, top: str, parts: set[str], calls: Mapping[str, str])
     return sorted(parts.difference(reached(others, pairs)))
 
 
-def has_finished_work(store: Store, rows: Sequence[Step]) -> Steps[bool]:
+def has_finished_work(store: Store, rows: Sequence[Step]) -> Queries[bool]:
     """Whether a step or a child of a run has finished. Only a person knows whether the run then owes an undoing."""
     for row in rows:
         states = (yield from store.member_states(row.call_id, 1)) if row.call_id else {}
@@ -165,7 +165,7 @@ def has_finished_work(store: Store, rows: Sequence[Step]) -> Steps[bool]:
     return False
 
 
-def drop_children(store: Store, call_id: str, parent: str, why: str = "its call has failed") -> Steps[list[RunKey]]:
+def drop_children(store: Store, call_id: str, parent: str, why: str = "its call has failed") -> Queries[list[RunKey]]:
     """Cancels or discards the jobs that exist only for a call whose parent has gone on without them. Returns the discarded runs.
 
     Such a job would do work that its parent has given up, or has given to a new child in a redrive.
@@ -188,13 +188,13 @@ def drop_children(store: Store, call_id: str, parent: str, why: str = "its call 
             yield from store.cancel(part, None, Cancel(f"job {parent}", why, running=True))
         which = DeadFilter(keys=keys, limit=len(keys)) if keys else None
         while which:
-            done = yield from store.discard(which, f"job {parent} has gone on without it").steps()
+            done = yield from store.discard(which, f"job {parent} has gone on without it").queries()
             which = done.rest
             discarded += done.runs
     return discarded
 
 
-def pass_on_end(store: Store, ids: Collection[str]) -> Steps[None]:
+def pass_on_end(store: Store, ids: Collection[str]) -> Queries[None]:
     """Cancels the waiters that need the success of these cancelled or discarded jobs, and then their waiters in turn.
 
     A scheduler would do the same, but only at its next scan of the edges. Waiters that another transaction has locked
@@ -208,7 +208,7 @@ def pass_on_end(store: Store, ids: Collection[str]) -> Steps[None]:
             yield from store.give_up(reasons)
 
 
-def after_death(store: Store, ids: Sequence[str]) -> Steps[None]:
+def after_death(store: Store, ids: Sequence[str]) -> Queries[None]:
     """Reopens the edges of redriven or discarded jobs and of the jobs that they have blocked, for waiters that accept any outcome.
 
     A scheduler then copies the job's final outcome to the edge, before the job's history is dropped.

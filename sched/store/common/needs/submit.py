@@ -22,7 +22,7 @@ from rota.sched.model.needs import ADDED, UNKNOWN, Edge, paused_for, refuse_cycl
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import abandoned, above, reached
 from rota.sched.store.common.order import refuse_later_members
-from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.transaction import Queries, Transaction, transaction
 lazy from rota.sched.store.protocol import Store
 
 PORTION = 1000
@@ -33,11 +33,11 @@ def with_members(
     store: Store, jobs: Sequence[NewJob], *, repeated: bool, own_transaction: bool
 ) -> Transaction[list[JobRef | Refused]]:
     """Stores jobs with their members. The transaction raises Refused if a member cannot be stored."""
-    return Transaction("submit", lambda: _Submit(store, repeated, own_transaction).all(jobs), pinned=True)
+    return Transaction("submit", lambda: _Submit(store, repeated, own_transaction).all(jobs), use_indexes=True)
 
 
-@transaction(pinned=True)
-def share_waiters(store: Store, job_id: str, others: Collection[str]) -> Steps[None]:
+@transaction(use_indexes=True)
+def share_waiters(store: Store, job_id: str, others: Collection[str]) -> Queries[None]:
     """Makes the jobs that need a running job also wait for the stored jobs that continue it."""
     there: Sequence[Edge] = yield from store.edges_to([job_id, *others])
     known = {(edge.waiter, edge.member) for edge in there}
@@ -68,7 +68,7 @@ class _Submit:
     stored: dict[tuple[str, str | None, str | None], str] = field(default_factory=dict)
     apart: set[str] = field(default_factory=set)
 
-    def all(self, jobs: Sequence[NewJob]) -> Steps[list[JobRef | Refused]]:
+    def all(self, jobs: Sequence[NewJob]) -> Queries[list[JobRef | Refused]]:
         if self.repeated:
             done = yield from self.store.with_edges([job.id for job in jobs if job.needs])
             self.refs = {job_id: JobRef(job_id, duplicate=False) for job_id in done}
@@ -103,15 +103,15 @@ class _Submit:
         yield from self.store.add_edges([*edges, *added])
         return [self.refs[job.id] for job in jobs]
 
-    def _store(self, jobs: Iterable[NewJob]) -> Steps[list[NewJob]]:
+    def _store(self, jobs: Iterable[NewJob]) -> Queries[list[NewJob]]:
         """Stores the jobs that have no answer yet. Returns the new waiters among them."""
         new = list({job.id: job for job in jobs if job.id not in self.refs}.values())
         for some in divided(new, PORTION, lambda job: weight(job.args)):
             submit = self.store.submit(some, repeated=self.repeated, own_transaction=self.own_transaction)
-            self.refs.update(zip((job.id for job in some), (yield from submit.steps()), strict=True))
+            self.refs.update(zip((job.id for job in some), (yield from submit.queries()), strict=True))
         return [job for job in new if job.needs and self.refs[job.id] == JobRef(job.id, duplicate=False)]
 
-    def _find(self, waiters: Iterable[NewJob]) -> Steps[None]:
+    def _find(self, waiters: Iterable[NewJob]) -> Queries[None]:
         """Looks up the members that are given by id, name or key.
 
         An AMQP user needs the right to change a member, because the user could cancel it through the batch.
@@ -150,7 +150,7 @@ class _Submit:
     def _is_leaf(self, member: NewJob | str) -> bool:
         return isinstance(member, NewJob) and not member.needs and self._id(member, None) == member.id
 
-    def _added(self, jobs: Sequence[NewJob]) -> Steps[list[Edge]]:
+    def _added(self, jobs: Sequence[NewJob]) -> Queries[list[Edge]]:
         """The edges for jobs from `ctx.add_members`.
 
         Each such job becomes a member of every waiter of the job that adds it.
@@ -185,7 +185,7 @@ class _Submit:
         """A job and its members at all depths, without those that were stored before."""
         return [each for each in job.family if self.refs.get(each.id) == JobRef(each.id, duplicate=False)]
 
-    def _pause_added(self, jobs: Sequence[NewJob], edges: Sequence[Edge]) -> Steps[None]:
+    def _pause_added(self, jobs: Sequence[NewJob], edges: Sequence[Edge]) -> Queries[None]:
         """Pauses the added members if a batch above them is paused with all its members, or if they are its parts.
 
         This locks the batch's waiter, so a concurrent resume waits, and then sees the new members.
@@ -205,7 +205,7 @@ class _Submit:
                 if (waiters := {edge.waiter for edge in edges if edge.member == adder}) <= paused.keys():
                     yield from self._pause_parts(added, waiters, {edge.waiter for edge in edges})
 
-    def _pause_parts(self, added: list[NewJob], waiters: set[str], higher: set[str]) -> Steps[None]:
+    def _pause_parts(self, added: list[NewJob], waiters: set[str], higher: set[str]) -> Queries[None]:
         """Pauses the own ones among the added members, if the pause of one job holds all their `waiters`."""
         pauses, names = {}, {*map(paused_for, higher)}
         for waiter in sorted(waiters):
@@ -218,7 +218,7 @@ class _Submit:
                 yield from self.store.write_pause(job.id, *pauses.values(), queue=False)
             added = [each for job in own for each in job.needs]
 
-    def _stop_orphans(self, jobs: Sequence[NewJob], own: Mapping[str, list[Edge]], over: set[str]) -> Steps[None]:
+    def _stop_orphans(self, jobs: Sequence[NewJob], own: Mapping[str, list[Edge]], over: set[str]) -> Queries[None]:
         """Cancels the new members of batches that are cancelled. Otherwise no cancel could stop a batch that grows."""
         for job in jobs if over else ():
             edges = own[str(job.joins)]
@@ -227,7 +227,7 @@ class _Submit:
                 for each in self._new(job):
                     yield from self.store.cancel(each.id, None, why)
 
-    def _check_known(self, known: Collection[str], edges: list[Edge], joined: set[str]) -> Steps[None]:
+    def _check_known(self, known: Collection[str], edges: list[Edge], joined: set[str]) -> Queries[None]:
         """Checks the members that were stored before. Only they can be schedules, be missing, or close a cycle."""
         for job_id, what in (yield from self.store.unfit(sorted(known))).items():
             if what == UNKNOWN:

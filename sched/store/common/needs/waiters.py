@@ -16,9 +16,9 @@ from rota.sched.model.needs import OPEN, UNKNOWN, BatchMember, Branch, Failure, 
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import above, reached
 from rota.sched.store.common.tenant_store import visible
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Queries, transaction
 lazy from rota.sched.model.job import ResultType
-lazy from rota.sched.store.protocol import AsyncLink, Store
+lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 lazy from rota.sched.store.views import Filter, Row
 
 PAGE = 1000
@@ -37,9 +37,9 @@ _ALL = 2**31 - 1
 
 Counted = dict[str, tuple[int, list[str]]]
 """For each state, the number of members, and the ids of the first few."""
-Place = tuple[str, int, str]
+EdgeKey = tuple[str, int, str]
 """The key of an edge: the waiter, the member's position in the waiter's `needs`, and the member."""
-START: Place = ("00000000-0000-0000-0000-000000000000", -1, "00000000-0000-0000-0000-000000000000")
+START: EdgeKey = ("00000000-0000-0000-0000-000000000000", -1, "00000000-0000-0000-0000-000000000000")
 
 
 class Settled(NamedTuple):
@@ -54,23 +54,23 @@ class Settled(NamedTuple):
     noted: int = 0
 
 
-@transaction(pinned=True, generic=True, single=True, again=True, reads=True)
-def waiting_for(store: Store, members: Sequence[str]) -> Steps[list[str]]:
+@transaction(use_indexes=True, generic=True, single=True, again=True, reads=True)
+def waiting_for(store: Store, members: Sequence[str]) -> Queries[list[str]]:
     return (yield from store.waiting_for(members))
 
 
-@transaction(pinned=True, generic=True, single=True, again=True, reads=True)
-def poll(store: Store, waiters: Sequence[str], each: int) -> Steps[list[OpenEdge]]:
+@transaction(use_indexes=True, generic=True, single=True, again=True, reads=True)
+def poll(store: Store, waiters: Sequence[str], each: int) -> Queries[list[OpenEdge]]:
     return (yield from store.first_open(waiters, each))
 
 
-@transaction(pinned=True, generic=True, single=True, again=True, reads=True)
-def scan(store: Store, after: Place | None, most: int = PAGE) -> Steps[list[OpenEdge]]:
+@transaction(use_indexes=True, generic=True, single=True, again=True, reads=True)
+def scan(store: Store, after: EdgeKey | None, most: int = PAGE) -> Queries[list[OpenEdge]]:
     return (yield from store.open_after(after, most))
 
 
-@transaction(pinned=True, generic=True, again=True)
-def settle(store: Store, ended: Sequence[OpenEdge]) -> Steps[Settled]:
+@transaction(use_indexes=True, generic=True, again=True)
+def settle(store: Store, ended: Sequence[OpenEdge]) -> Queries[Settled]:
     """Records the outcomes of the ended members that a poll has found.
 
     Then cancels each waiter that needed the success of a failed member, and releases those without open edges.
@@ -83,8 +83,8 @@ def settle(store: Store, ended: Sequence[OpenEdge]) -> Steps[Settled]:
     return (yield from _decide(store, waits, failures, lenient))._replace(locked=set(ids) - waits.keys(), noted=noted)
 
 
-@transaction(pinned=True, generic=True, again=True)
-def advance(store: Store, waiter: str) -> Steps[Settled]:
+@transaction(use_indexes=True, generic=True, again=True)
+def advance(store: Store, waiter: str) -> Queries[Settled]:
     """Does `poll` and `settle` for one large batch in one step.
 
     The store need not send the edges to the scheduler and back, which halves the cost.
@@ -98,7 +98,7 @@ def advance(store: Store, waiter: str) -> Steps[Settled]:
 
 def _decide(
     store: Store, waits: Mapping[str, bool], failures: Sequence[Failure], regardless: set[str]
-) -> Steps[Settled]:
+) -> Queries[Settled]:
     reasons = {each.waiter: each.why for each in reversed(failures) if waits[each.waiter]}
     if reasons:
         yield from store.give_up(reasons)
@@ -113,13 +113,13 @@ def _decide(
     return Settled(free, reasons.keys())
 
 
-def _release(store: Store, waiters: Sequence[str]) -> Steps[None]:
+def _release(store: Store, waiters: Sequence[str]) -> Queries[None]:
     yield from store.release(waiters)
     yield from store.wake_callers(waiters)
 
 
-@transaction(pinned=True, again=True)
-def unblock(store: Store, dead: Sequence[OpenEdge]) -> Steps[Settled]:
+@transaction(use_indexes=True, again=True)
+def unblock(store: Store, dead: Sequence[OpenEdge]) -> Queries[Settled]:
     """Releases the waiters above these dead members that accept any outcome (`regardless`).
 
     A waiter is released if each of its remaining members waits for a dead job, so that only a redrive could start the
@@ -141,7 +141,7 @@ def unblock(store: Store, dead: Sequence[OpenEdge]) -> Steps[Settled]:
 
 def blocked_by_dead(
     store: Store, waiter: str, most: int = _ALL, *, regardless: bool = True
-) -> Steps[tuple[list[OpenEdge], str] | None]:
+) -> Queries[tuple[list[OpenEdge], str] | None]:
     """Checks whether all remaining members of a waiter are stuck, because they need the success of dead jobs.
 
     If so, returns the waiter's open edges and the id of one of the dead jobs. Reads at most `most` edges of each job.
@@ -166,25 +166,25 @@ def blocking(edges: Iterable[OpenEdge]) -> list[OpenEdge]:
     return [edge for edge in edges if edge.state == "dead" and not edge.regardless]
 
 
-def next_place(edges: Sequence[OpenEdge]) -> Place | None:
+def next_place(edges: Sequence[OpenEdge]) -> EdgeKey | None:
     """Where a scan continues. None at its end."""
     return edges[-1][:3] if len(edges) == PAGE else None
 
 
-async def settle_all(store: Store, link: AsyncLink) -> Settled:
+async def settle_all(store: Store, connection: AsyncStoreConnection) -> Settled:
     """Scans all open edges once, and records the outcomes of ended members.
 
     Housekeeping calls this before it drops old history, which is the only other record of these outcomes. A waiter that
     another transaction has locked is skipped. The history then has to stay.
     """
     done: list[Settled] = []
-    after: Place | None = START
+    after: EdgeKey | None = START
     while after is not None:
-        edges = await link.run(scan(store, after))
+        edges = await connection.run(scan(store, after))
         if ended := [edge for edge in edges if edge.ended]:
-            done.append(await link.run(settle(store, ended)))
+            done.append(await connection.run(settle(store, ended)))
         if dead := blocking(edges):
-            done.append(await link.run(unblock(store, dead)))
+            done.append(await connection.run(unblock(store, dead)))
         after = next_place(edges)
     return Settled(
         [waiter for each in done for waiter in each.released],
@@ -194,14 +194,14 @@ async def settle_all(store: Store, link: AsyncLink) -> Settled:
     )
 
 
-async def forget_edges(store: Store, link: AsyncLink) -> None:
+async def forget_edges(store: Store, connection: AsyncStoreConnection) -> None:
     """Deletes the edges of waiters that have ended, and whose history has been dropped."""
-    while await link.run(_forget(store)):
+    while await connection.run(_forget(store)):
         pass
 
 
-@transaction(pinned=True)
-def _forget(store: Store) -> Steps[bool]:
+@transaction(use_indexes=True)
+def _forget(store: Store) -> Queries[bool]:
     old = yield from store.unchecked(RECHECK_SECONDS, 250)
     if not old:
         return False
@@ -212,15 +212,15 @@ def _forget(store: Store) -> Steps[bool]:
     return True
 
 
-@transaction(pinned=True, reads=True)
+@transaction(use_indexes=True, reads=True)
 def members(
     store: Store,
     job: str,
-    after: Place | None,
+    after: EdgeKey | None,
     *,
     results: bool = True,
     typed: Mapping[str, ResultType] | None = None,
-) -> Steps[tuple[list[BatchMember], Place | None]]:
+) -> Queries[tuple[list[BatchMember], EdgeKey | None]]:
     """A page of the members of a job, and the key after which the next page begins. Raises NotFound for an unknown job.
 
     typed: the handlers whose results are to be converted.
@@ -254,7 +254,7 @@ class Tally:
         """The job, and the waiters below it that are reached through the branches which `through` accepts."""
         return reached([self._job], ((each.waiter, each.member) for each in self._branches if through(each)))
 
-    def count(self, through: Callable[[Branch], bool] = lambda _: True) -> Steps[Counted]:
+    def count(self, through: Callable[[Branch], bool] = lambda _: True) -> Queries[Counted]:
         """Counts the members of the jobs that `waiters(through)` returns."""
         if (ids := frozenset(self.waiters(through))) not in self._known:
             self._known[ids] = yield from (
@@ -264,7 +264,7 @@ class Tally:
             )
         return self._known[ids]
 
-    def direct(self) -> Steps[Counted]:
+    def direct(self) -> Queries[Counted]:
         return self.count(lambda _: False)
 
 
@@ -277,7 +277,7 @@ def summary(found: Counted) -> Row:
     }
 
 
-def progress(store: Store, waiter: str, *, regardless: bool = False) -> Steps[Row]:
+def progress(store: Store, waiter: str, *, regardless: bool = False) -> Queries[Row]:
     """Counts a waiter's members by state, for the field `needs` that `Client.get` returns (`JobView`)."""
     tally = Tally(store, waiter, (yield from store.branches(waiter)))
     every, direct = summary((yield from tally.count())), summary((yield from tally.direct()))

@@ -12,11 +12,11 @@ import psycopg
 import sqlalchemy as sa
 from rota.sched.base.errors import NotMigrated, UsageError
 from rota.sched.store.common.wrong_connection import unwrapped, warn_of_other_store, without_tables, wrong_connection
+from rota.sched.store.postgres.connections.connection import driving
 from rota.sched.store.postgres.connections.errors import is_temporary, translate
-from rota.sched.store.postgres.connections.link import driving
 from rota.sched.store.postgres.connections.other_drivers import AsyncpgRows, Psycopg2Rows, as_psycopg, is_of
 from rota.sched.store.postgres.connections.plain_rows import PlainRows
-from rota.sched.store.transaction import Transaction, Work, run_awaited, run_now
+from rota.sched.store.transaction import SyncOrAsync, Transaction, run_awaited, run_now
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
 from sqlalchemy.orm import Session, scoped_session
 
@@ -67,7 +67,7 @@ async def run_on_async[T](connection: object, txn: Transaction[T], url: str) -> 
         raise
 
 
-def _step[T](connection: Borrowed, txn: Transaction[T], url: str) -> Work[T]:
+def _step[T](connection: Borrowed, txn: Transaction[T], url: str) -> SyncOrAsync[T]:
     """Runs `txn` inside the caller's transaction, under a savepoint.
 
     With `txn.last`, the savepoint is not needed, because any error rolls back the caller's whole transaction.
@@ -114,13 +114,13 @@ _HOW_TO_BEGIN = {
 }
 
 
-def _with_iso_dates[T](connection: Borrowed, txn: Transaction[T]) -> Work[T]:
+def _with_iso_dates[T](connection: Borrowed, txn: Transaction[T]) -> SyncOrAsync[T]:
     """Runs the steps with DateStyle ISO, which Rota's converters require, and then restores the session's style."""
     style = connection.date_style or "ISO"
     if style.startswith("ISO"):
-        return (yield from driving(connection, txn.steps()))
+        return (yield from driving(connection, txn.queries()))
     yield connection.execute(_DATE_STYLE, ["ISO"])
-    value = yield from driving(connection, txn.steps())
+    value = yield from driving(connection, txn.queries())
     yield connection.execute(_DATE_STYLE, [style])
     return value
 

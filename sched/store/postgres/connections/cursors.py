@@ -1,4 +1,4 @@
-"""The cursors of a link. They save the work that psycopg would repeat for each call of a statement."""
+"""The cursors of a connection. They save the work that psycopg would repeat for each call of a statement."""
 
 import re
 from functools import lru_cache

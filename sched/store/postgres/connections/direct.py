@@ -11,33 +11,33 @@ from typing import Any
 
 from rota.sched.base.check import Check
 from rota.sched.base.errors import RotaError, Unreachable, UsageError
-from rota.sched.store.transaction import Query, Steps, Transaction, Work, run_now
+from rota.sched.store.transaction import Queries, Query, SyncOrAsync, Transaction, run_now
 
 REMEDY = "set ROTA_STORE_DIRECT to the database of ROTA_STORE on its primary server, without the pooler, or unset it"
 
 
-class ListenLink:
-    """Chooses between two links, which are both sync or both async.
+class ListenConnection:
+    """Chooses between two connections, which are both sync or both async.
 
-    own: a link to the store's URL.
-    direct: a link to the direct URL, if one is set.
+    own: a connection to the store's URL.
+    direct: a connection to the direct URL, if one is set.
     """
 
     def __init__(self, own: Any, direct: Any = None) -> None:
         self._own, self._direct = own, direct
 
-    def connection(self) -> Work[Any]:
+    def driver_connection(self) -> SyncOrAsync[Any]:
         """Opens a connection that receives notifications. Returns None behind a pooler, if there is no direct URL."""
-        connection = yield self._own.connection()
+        connection = yield self._own.driver_connection()
         if not self._own.pooled:
             return connection
         return (yield from self.direct_connection()) if self._direct else None
 
-    def direct_connection(self) -> Work[Any]:
+    def direct_connection(self) -> SyncOrAsync[Any]:
         """Raises UsageError if the direct URL leads to another database, and Unreachable if it is of no use now."""
         key = secrets.randbits(63)
         try:
-            connection = yield self._direct.connection()
+            connection = yield self._direct.driver_connection()
             if self._direct.pooled:
                 raise Unreachable("it leads to a pooler in transaction mode")
             yield self._direct.run(_lock("pg_try_advisory_lock", key))
@@ -52,25 +52,25 @@ class ListenLink:
         yield self._own.close()
         return connection
 
-    def close(self) -> Work[None]:
+    def close(self) -> SyncOrAsync[None]:
         yield self._own.close()
         if self._direct:
             yield self._direct.close()
 
 
 def _lock(function: str, key: int) -> Transaction[bool]:
-    def steps() -> Steps[bool]:
+    def queries() -> Queries[bool]:
         ((done,),) = yield Query(f"select {function}(%(key)s::bigint)", {"key": key})
         return bool(done)
 
-    return Transaction("check_direct", steps, pinned=False)
+    return Transaction("check_direct", queries, use_indexes=False)
 
 
 def check_direct(own: Any, direct: Any, masked_url: str) -> Check:
-    """Tries the direct URL on sync links. An outage is only a warning, because Rota polls meanwhile."""
+    """Tries the direct URL on sync connections. An outage is only a warning, because Rota polls meanwhile."""
     with closing(own), closing(direct):
         try:
-            run_now(ListenLink(own, direct).direct_connection())
+            run_now(ListenConnection(own, direct).direct_connection())
         except RotaError as error:
             state: Any = "failed" if isinstance(error, UsageError) else "warning"
             return Check("notifications", state, f"{error} ({masked_url})", REMEDY)

@@ -5,7 +5,7 @@ from typing import Any
 import sqlalchemy as sa
 from psycopg import errors
 from rota.sched.store.postgres.connections.waits import AsyncConnection, Connection
-from rota.sched.store.transaction import Work, run_awaited, run_now
+from rota.sched.store.transaction import SyncOrAsync, run_awaited, run_now
 from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
 lazy from rota.sched.store.postgres.connections.hosts import Hosts
 
@@ -45,7 +45,7 @@ def _pool(size: int) -> dict[str, Any]:
 
 
 def _equip(made: sa.Engine, hosts: Hosts, purpose: str) -> None:
-    def examined(kind: type[Connection | AsyncConnection], adapters: Any) -> Work[Any]:
+    def examined(kind: type[Connection | AsyncConnection], adapters: Any) -> SyncOrAsync[Any]:
         connection = yield from hosts.connect(kind, purpose, context=adapters)
         try:
             yield from hosts.examine(connection)

@@ -1,6 +1,6 @@
 """Seals the transaction of a handler, so that only Rota can end it.
 
-A sealed connection refuses `commit()` and `rollback()`, and the cursors of this module refuse SQL text that does the
+A commit_forbidden connection refuses `commit()` and `rollback()`, and the cursors of this module refuse SQL text that does the
 same. When the transaction ends, Rota always resets the session, so that no setting or lock reaches the next handler.
 """
 
@@ -23,7 +23,7 @@ lazy from psycopg.pq.abc import PGresult
 lazy from rota.sched.store.postgres.connections.pooler_headroom import Headroom
 
 _HOLDERS: WeakKeyDictionary[psycopg.BaseConnection[Any], Context | None] = WeakKeyDictionary()
-"""The connections that are sealed, each with the attempt that uses it."""
+"""The connections that are commit_forbidden, each with the attempt that uses it."""
 _RESET = b"""reset session authorization; reset role; reset all; close all; unlisten *; discard temp;
 select from pg_advisory_unlock_all(), pg_prepared_statement() where from_sql"""
 """Resets a session like DISCARD ALL, but keeps plans, cached sequence values and the driver's prepared statements.
@@ -48,10 +48,10 @@ Such statements usually contain their data, so caching would only waste memory.
 
 
 @contextmanager
-def seal(connection: sa.Connection, headroom: Headroom) -> Iterator[None]:
+def forbid_commit(connection: sa.Connection, headroom: Headroom) -> Iterator[None]:
     """Begins a transaction that the handler cannot end. Commits it at the end of the block, or rolls back after an error."""
     driver = _begin(connection, headroom)
-    _HOLDERS[driver], driver.sealed = CURRENT.get(), True
+    _HOLDERS[driver], driver.commit_forbidden = CURRENT.get(), True
     try:
         yield
         if driver._num_transactions:  # noqa: SLF001 - psycopg would refuse each later commit
@@ -119,7 +119,7 @@ def _end(connection: sa.Connection, driver: Any, how: bytes) -> None:
 
     If the session may not be clean, this marks the connection to be closed.
     """
-    driver.sealed, driver.committing, clean = False, how == b"commit", False
+    driver.commit_forbidden, driver.committing, clean = False, how == b"commit", False
     info = {} if connection.closed or connection.invalidated else connection.info
     try:
         again = info.get(_RESET, b"")

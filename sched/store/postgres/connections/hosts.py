@@ -29,7 +29,7 @@ from rota.sched.base.sockets import Borrowed
 from rota.sched.store.postgres.connections.backends import IDENTIFY, Backend, Backends
 from rota.sched.store.postgres.connections.own_session import keeps_its_session, process_of, result_of
 from rota.sched.store.postgres.connections.waits import AsyncConnection, Connection
-from rota.sched.store.transaction import Work, run_now
+from rota.sched.store.transaction import SyncOrAsync, run_now
 from rota.sched.watchdog import Watch
 lazy from psycopg.pq.abc import PGresult
 
@@ -82,7 +82,7 @@ class Hosts:
         self.pooled = False
         """Whether the latest connection may share its session with other clients of a pooler."""
         self.lenders = WeakSet[Any]()
-        """The `Link` objects whose idle connection the watchdog can borrow, if a new one is of no use.
+        """The `Connection` objects whose idle connection the watchdog can borrow, if a new one is of no use.
 
         The watchdog is a thread that asks the server whether a silent connection is still alive.
         """
@@ -92,7 +92,7 @@ class Hosts:
 
     def connect(
         self, kind: type[Connection | AsyncConnection], purpose: str, deadline: float = math.inf, **options: Any
-    ) -> Work[Any]:
+    ) -> SyncOrAsync[Any]:
         """Opens a connection, named after its purpose in pg_stat_activity. No further host is tried after `deadline`."""
         failures: dict[int, psycopg.OperationalError] = {}
         first, count = self._first, len(self.places)
@@ -118,7 +118,7 @@ class Hosts:
         reasons = ", ".join(f"{self._name(host)} ({_reason(error)})" for host, error in sorted(failures.items()))
         raise (errors.ConnectionTimeout if late else psycopg.OperationalError)(f"no host can be used: {reasons}")
 
-    def examine(self, connection: Any) -> Work[None]:
+    def examine(self, connection: Any) -> SyncOrAsync[None]:
         """Tests whether a new connection may share its session, and if so turns prepared statements off.
 
         Other code recognizes a pooled connection by `prepare_threshold is None`. Each connection through a proxy is
@@ -133,7 +133,7 @@ class Hosts:
             connection.backend = backend._replace(holding="proxied") if connection.proxied else backend
             connection.watch.session = connection.backend
 
-    def _owns_session(self, connection: Any, process: int) -> Work[bool]:
+    def _owns_session(self, connection: Any, process: int) -> SyncOrAsync[bool]:
         if time.monotonic() < self._pooled_until[connection.host]:
             return False
         if not (yield from self._try_session(connection, process)):
@@ -143,7 +143,7 @@ class Hosts:
             yield from process_of(connection, f"set role {connection.role}")
         return True
 
-    def _try_session(self, connection: Any, process: int) -> Work[bool]:
+    def _try_session(self, connection: Any, process: int) -> SyncOrAsync[bool]:
         now = time.monotonic()
         deadline = now + min(TRIAL_SECONDS, (connection.deadline - now) / 2)
         try:
@@ -181,7 +181,7 @@ class Hosts:
         watched: bool = False,
         place: dict[str, Any] | None = None,
         **options: Any,
-    ) -> Work[Any]:
+    ) -> SyncOrAsync[Any]:
         seconds = int(max(1, min(self._seconds, deadline - time.monotonic())))
         own: dict[str, Any] = {"application_name": f"rota {purpose}", "connect_timeout": seconds}
         merged: dict[str, Any] = self._options | (place or self.places[host]) | own | options
@@ -214,7 +214,7 @@ class Hosts:
         return run_now(self._dial(Connection, host, "check", math.inf, role=False, place=options))
 
     def _borrow(self, host: int, statements: bytes) -> list[PGresult] | None:
-        return next(filter(None, (link.lend(host, statements) for link in list(self.lenders))), None)
+        return next(filter(None, (connection.lend(host, statements) for connection in list(self.lenders))), None)
 
     def _is_left(self, host: int, opened: float, connection: psycopg.BaseConnection[Any]) -> bool:
         if self._left[host] > opened:

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from rota.sched import watchdog
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.transaction import run_awaited
-lazy from rota.sched.store.postgres.connections.direct import ListenLink
+lazy from rota.sched.store.postgres.connections.direct import ListenConnection
 lazy from rota.sched.store.postgres.connections.waits import AsyncConnection
 
 log = logging.getLogger(__name__)
@@ -47,8 +47,8 @@ class Subscription:
 class Listener:
     """Serves the subscriptions of one event loop. It keeps a connection only while there is a subscription."""
 
-    def __init__(self, link: Callable[[], ListenLink]) -> None:
-        self._link = link
+    def __init__(self, connection: Callable[[], ListenConnection]) -> None:
+        self._connection = connection
         self._subscriptions: list[Subscription] = []
         self._task: asyncio.Task[None] | None = None
         self._wake = asyncio.Event()
@@ -73,19 +73,19 @@ class Listener:
                 await asyncio.wait([task])
 
     async def _run(self) -> None:
-        link, warned = self._link(), False
+        connection, warned = self._connection(), False
         while True:
             try:
-                if (connection := await run_awaited(link.connection())) is None:
+                if (driver := await run_awaited(connection.driver_connection())) is None:
                     return
                 warned = False
-                await self._serve(connection)
+                await self._serve(driver)
             except Exception as error:  # noqa: BLE001 - anyone with access to the database can send any text
                 if not warned:
                     log.warning("cannot listen for the store's notifications, so polling for now: %s", error)
                 warned = True
             finally:
-                await run_awaited(link.close())
+                await run_awaited(connection.close())
             for each in self._subscriptions:
                 each.hearing(False)
             await asyncio.sleep(AGAIN_SECONDS)

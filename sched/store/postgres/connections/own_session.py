@@ -18,13 +18,13 @@ from typing import Any
 
 import psycopg
 from psycopg import errors
-lazy from rota.sched.store.transaction import Work
+lazy from rota.sched.store.transaction import SyncOrAsync
 
 _PROCESS = "select pg_backend_pid()"
 _UNLISTEN_TRIES = 20
 
 
-def process_of(connection: Any, before: str = "") -> Work[int]:
+def process_of(connection: Any, before: str = "") -> SyncOrAsync[int]:
     """Returns the process id of the backend that answers.
 
     `before` has statements to run in the same message, and so in the same session.
@@ -32,12 +32,12 @@ def process_of(connection: Any, before: str = "") -> Work[int]:
     return int((yield from value_of(connection, f"{before}; {_PROCESS}")))
 
 
-def value_of(connection: Any, statements: str) -> Work[Any]:
+def value_of(connection: Any, statements: str) -> SyncOrAsync[Any]:
     """The first value of `result_of`."""
     return (yield from result_of(connection, statements)).get_value(0, 0)
 
 
-def result_of(connection: Any, statements: str) -> Work[Any]:
+def result_of(connection: Any, statements: str) -> SyncOrAsync[Any]:
     """Runs statements that commit at once, and returns the result of the last one."""
     last = (yield connection.wait(connection.ask(statements.encode())))[-1]
     if last.error_message:
@@ -45,7 +45,7 @@ def result_of(connection: Any, statements: str) -> Work[Any]:
     return last
 
 
-def keeps_its_session(connection: Any, process: int, other: Any) -> Work[bool]:
+def keeps_its_session(connection: Any, process: int, other: Any) -> SyncOrAsync[bool]:
     """Whether the backend `process` serves only `connection`.
 
     The trial ends at the deadline of `other`, a second connection, which the caller closes.
@@ -76,7 +76,7 @@ def keeps_its_session(connection: Any, process: int, other: Any) -> Work[bool]:
     return False
 
 
-def _hears(connection: Any, other: Any, channel: str) -> Work[bool]:
+def _hears(connection: Any, other: Any, channel: str) -> SyncOrAsync[bool]:
     yield from process_of(other, f"notify {channel}")
     deadline, connection.deadline = connection.deadline, other.deadline
     try:
@@ -86,7 +86,7 @@ def _hears(connection: Any, other: Any, channel: str) -> Work[bool]:
     return True
 
 
-def _tried(work: Work[Any]) -> Work[Any]:
+def _tried(work: SyncOrAsync[Any]) -> SyncOrAsync[Any]:
     """The result, or None after an error or at the deadline."""
     with suppress(psycopg.Error, OSError):
         return (yield from work)

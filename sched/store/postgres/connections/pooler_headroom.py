@@ -23,7 +23,7 @@ from rota.sched.base.errors import RotaError, Unreachable
 from rota.sched.store.common.forbid_commit import is_async, with_driver
 from rota.sched.store.transaction import ping
 lazy import sqlalchemy as sa
-lazy from rota.sched.store.protocol import SyncLink
+lazy from rota.sched.store.protocol import StoreConnection
 
 WAIT_SECONDS = 30.0
 """The longest time that a transaction waits for a spare server connection."""
@@ -40,10 +40,10 @@ CROWDED_SECONDS = 10.0
 
 
 class Headroom:
-    """Admits the transactions of one process. `link` connects to the pooler at its first use."""
+    """Admits the transactions of one process. `connection` connects to the pooler at its first use."""
 
-    def __init__(self, link: SyncLink) -> None:
-        self._link = link
+    def __init__(self, connection: StoreConnection) -> None:
+        self._connection = connection
         self._thread = concurrent.futures.ThreadPoolExecutor(1, "headroom")
         self._lock = threading.Lock()
         self._probe: Future[bool] | None = None
@@ -83,7 +83,7 @@ class Headroom:
         """Closes the connection that the probes use. The next probe opens it again."""
         if self._fastest < math.inf:
             self._login = None
-            self._thread.submit(self._link.close).result()
+            self._thread.submit(self._connection.close).result()
 
     def _log_in(self, connection: sa.Connection) -> None:
         """Opens the connection in advance, because a login takes many round trips and would make the first probe fail."""
@@ -127,7 +127,7 @@ class Headroom:
             self._probe = None
         began = time.monotonic()
         try:
-            self._link.run(ping())
+            self._connection.run(ping())
         except RotaError:
             self._login = None
             return False

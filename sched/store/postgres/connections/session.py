@@ -48,7 +48,7 @@ _SETTINGS = {
 }
 _SINCE_17 = {"transaction_timeout": "0"}
 _ISOLATION = "read committed"
-# The planner options that are off for a `pinned` transaction, so that it uses indexes. With fresh statistics of a
+# The planner options that are off for a `use_indexes` transaction, so that it uses indexes. With fresh statistics of a
 # nearly empty table, the planner would otherwise scan the whole table.
 _CHOICES = ("enable_seqscan", "enable_hashjoin", "enable_mergejoin", "enable_bitmapscan")
 
@@ -64,7 +64,7 @@ class Session:
         self._settings = {**_SETTINGS, **(_SINCE_17 if connection.info.server_version >= 170000 else {})}
         if not (self.pooled or purpose in {"client", "wait"}):
             self._settings["idle_session_timeout"] = f"{FORGOTTEN_SECONDS}s"
-        self._chosen = _choices(pinned=False, generic=False)
+        self._chosen = _choices(use_indexes=False, generic=False)
         self._role = getattr(connection, "local_role", str)()
 
     def setup(self) -> sql.SQL | None:
@@ -89,11 +89,11 @@ class Session:
         """The statement to run before a transaction in autocommit mode, if the planner's choices have to change."""
         if not (changes := self._changes(txn)):
             return None
-        self._chosen = _choices(pinned=txn.pinned, generic=txn.generic)
+        self._chosen = _choices(use_indexes=txn.use_indexes, generic=txn.generic)
         return sql.SQL(_set(changes))
 
     def _changes(self, txn: Transaction[Any]) -> dict[str, str]:
-        wanted = _choices(pinned=txn.pinned, generic=txn.generic and not self.pooled)
+        wanted = _choices(use_indexes=txn.use_indexes, generic=txn.generic and not self.pooled)
         return {} if wanted is self._chosen else dict(wanted.items() - self._chosen.items())
 
 
@@ -105,10 +105,10 @@ def for_migration(server_version: int) -> str:
 
 
 @cache
-def _choices(*, pinned: bool, generic: bool) -> dict[str, str]:
+def _choices(*, use_indexes: bool, generic: bool) -> dict[str, str]:
     # For a small batch, a custom plan looks cheaper than the generic one. Postgres would plan each call, which takes longer than the call.
     plans = {"plan_cache_mode": "force_generic_plan" if generic else "auto"}
-    return dict.fromkeys(_CHOICES, "off" if pinned else "on") | plans
+    return dict.fromkeys(_CHOICES, "off" if use_indexes else "on") | plans
 
 
 def _all_settings(settings: dict[str, str], *, local: bool = False) -> str:

@@ -65,7 +65,7 @@ class _Waiting(psycopg.BaseConnection[Any]):
     """Whether the backend's process id differs from the id that the driver got on connecting (`own_session.py`)."""
     backend: Backend | None = None
     """The backend that the connection has outside of `begin_lent`'s transactions."""
-    sealed = False
+    commit_forbidden = False
     """Whether only Rota may end the open transaction (`forbid_commit.py`)."""
     savepoints: Any = None
     """The `Savepoints` of the handler's block, if the handler has this connection itself."""
@@ -224,10 +224,10 @@ class _Waiting(psycopg.BaseConnection[Any]):
     def _has_to(self, method: str) -> bool:
         """Whether there is a transaction to end.
 
-        Raises if only Rota may end it (`sealed`). After Rota has ended such a transaction, SQLAlchemy commits or rolls
+        Raises if only Rota may end it (`commit_forbidden`). After Rota has ended such a transaction, SQLAlchemy commits or rolls
         back once more, and that second call can be skipped.
         """
-        if self.sealed:
+        if self.commit_forbidden:
             raise forbidden(f"the driver's {method}()")
         return self.pgconn.transaction_status != TransactionStatus.IDLE
 

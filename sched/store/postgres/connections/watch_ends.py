@@ -25,7 +25,7 @@ from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.store.features import Watcher
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.transaction import run_now
-lazy from rota.sched.store.postgres.connections.direct import ListenLink
+lazy from rota.sched.store.postgres.connections.direct import ListenConnection
 
 log = logging.getLogger(__name__)
 
@@ -46,8 +46,8 @@ _CHANNEL = "rota_"
 class EndWatcher(Watcher):
     """Watches the jobs of one client in one process."""
 
-    def __init__(self, link: Callable[[], ListenLink]) -> None:
-        self._link = link
+    def __init__(self, connection: Callable[[], ListenConnection]) -> None:
+        self._connection = connection
         self._lock = threading.Lock()
         self._callers: dict[str, list[Callable[[], None]]] = {}
         self._thread: tuple[threading.Thread, socket.socket] | None = None
@@ -117,13 +117,13 @@ class EndWatcher(Watcher):
 
     def _listen(self, pokes: socket.socket) -> bool:
         """Serves the callers on one connection. Returns False at once if no connection would get notifications."""
-        link = self._link()
+        connection = self._connection()
         try:
-            if connection := run_now(link.connection()):
-                self._serve(connection, pokes)
-            return connection is not None
+            if driver := run_now(connection.driver_connection()):
+                self._serve(driver, pokes)
+            return driver is not None
         finally:
-            run_now(link.close())
+            run_now(connection.close())
 
     def _serve(self, connection: psycopg.Connection[object], pokes: socket.socket) -> None:
         """Listens for the jobs that callers wait for. Returns after a while without callers, when it watches no job."""

@@ -11,12 +11,12 @@ KEEP_ENDED = """insert into rota.ended_schedule (job_id, name, tenant, queue, ha
   select id, name, tenant, queue, handler, schedule, clock_timestamp() from gone where schedule is not null on conflict do nothing"""
 """Stores the schedules among the jobs in the CTE `gone`, so that lists can still show them."""
 
-LIVE_MEMBER = """me as materialized (
-  select id from rota.member where id = %(member)s and state = 'live' for key share
+LIVE_NODE = """me as materialized (
+  select id from rota.member where id = %(node)s and state = 'live' for key share
 )"""
-"""Locks the caller's own member row, so that a member that was declared dead can neither claim jobs nor begin runs.
+"""Locks the caller's own node row, so that a node that was declared dead can neither claim jobs nor begin runs.
 
-KEY SHARE allows heartbeats. It conflicts with the FOR UPDATE lock that a sweep takes before it declares a member dead.
+KEY SHARE allows heartbeats. It conflicts with the FOR UPDATE lock that a sweep takes before it declares a node dead.
 """
 
 DURABLE = """(select (current_setting('synchronous_commit') <> 'off' or set_config('synchronous_commit', 'on', true) = 'on')

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 
 from rota.sched.store.common.mailboxes import check_names, fitting
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 lazy from rota.sched.store.features import Binding
 
 AT_ONCE = 1000
@@ -27,29 +27,29 @@ select {_LAZY}
 """
 DROP = f"""
 with gone as (delete from rota.mailbox_lease where name = %s returning lease),
-letters as (delete from rota.mailbox_letter where lease = (select lease from gone))
+messages as (delete from rota.mailbox_message where lease = (select lease from gone))
 select {_LAZY}
 """
-NAMED = f"select lease::text, name from rota.mailbox_lease where name = %s and until > now()"
-BOUND = f"""
+NAMED = "select lease::text, name from rota.mailbox_lease where name = %s and until > now()"
+BOUND = """
 select lease::text, routing_key from rota.mailbox_binding join rota.mailbox_lease using (lease) where exchange = %s and until > now()
 """
 POST = f"""
-with posted as (insert into rota.mailbox_letter (lease, until, body) select unnest(%(leases)s::uuid[]), {_UNTIL}, %(body)s)
+with posted as (insert into rota.mailbox_message (lease, until, body) select unnest(%(leases)s::uuid[]), {_UNTIL}, %(body)s)
 select {_LAZY}
 """
 TAKE = f"""
 with oldest as materialized (
   select l.place from rota.mailbox_lease m cross join lateral (
-    select id, ctid as place from rota.mailbox_letter where lease = m.lease and until > now()
+    select id, ctid as place from rota.mailbox_message where lease = m.lease and until > now()
     order by id limit %(most)s for update skip locked) l
   where m.name = any(%(names)s::text[]) and m.until > now() order by l.id limit %(most)s
 ),
-taken as (delete from rota.mailbox_letter where ctid = any(array(select place from oldest)) returning id, lease, body)
+taken as (delete from rota.mailbox_message where ctid = any(array(select place from oldest)) returning id, lease, body)
 select (select name from rota.mailbox_lease m where m.lease = taken.lease), body, {_LAZY} from taken order by id
 """
-COUNT = f"""
-select count(*) from rota.mailbox_lease m join rota.mailbox_letter l using (lease) where name = %s and m.until > now() and l.until > now()
+COUNT = """
+select count(*) from rota.mailbox_lease m join rota.mailbox_message l using (lease) where name = %s and m.until > now() and l.until > now()
 """
 
 _ORPHAN = "not exists (select from rota.mailbox_lease m where m.lease = k.lease)"
@@ -57,49 +57,49 @@ FORGET = {
     table: f"""delete from rota.{table}
 where ctid = any(array(select ctid from rota.{table} k where {over} limit {AT_ONCE} for update skip locked)) returning 1"""
     for table, over in {
-        "mailbox_lease": f"until <= now()",
+        "mailbox_lease": "until <= now()",
         "mailbox_binding": _ORPHAN,
-        "mailbox_letter": f"(until <= now() or {_ORPHAN})",
+        "mailbox_message": f"(until <= now() or {_ORPHAN})",
     }.items()
 }
 
 
 @transaction()
-def keep_mailbox(name: str, bindings: Sequence[Binding], seconds: float) -> Steps[None]:
+def keep_mailbox(name: str, bindings: Sequence[Binding], seconds: float) -> Queries[None]:
     check_names(name, bindings=bindings)
     exchanges, keys = [exchange for exchange, _ in bindings], [key for _, key in bindings]
     yield Query(KEEP, {"name": name, "seconds": seconds, "exchanges": exchanges, "keys": keys})
     yield Query(FORGET["mailbox_lease"])
 
 
-@transaction(pinned=True, single=True, again=True)
-def drop_mailbox(name: str) -> Steps[None]:
+@transaction(use_indexes=True, single=True, again=True)
+def drop_mailbox(name: str) -> Queries[None]:
     check_names(name)
     yield Query(DROP, [name])
 
 
-@transaction(pinned=True, single=True)
-def post(exchange: str, fits: Callable[[str], bool] | str, body: str, seconds: float) -> Steps[int]:
+@transaction(use_indexes=True, single=True)
+def post(exchange: str, fits: Callable[[str], bool] | str, body: str, seconds: float) -> Queries[int]:
     check_names(target := exchange or str(fits))
     if leases := fitting((yield Query(BOUND if exchange else NAMED, [target])), fits):
         yield Query(POST, {"leases": leases, "seconds": seconds, "body": body})
     return len(leases)
 
 
-@transaction(pinned=True, single=True)
-def take_letters(names: Sequence[str], most: int) -> Steps[list[tuple[str, str]]]:
+@transaction(use_indexes=True, single=True)
+def take_messages(names: Sequence[str], most: int) -> Queries[list[tuple[str, str]]]:
     check_names(*names)
     return [(name, body) for name, body, _ in (yield Query(TAKE, {"names": list(names), "most": most}))]
 
 
-@transaction(pinned=True, single=True, again=True, reads=True)
-def count_letters(name: str) -> Steps[int]:
+@transaction(use_indexes=True, single=True, again=True, reads=True)
+def count_messages(name: str) -> Queries[int]:
     check_names(name)
     return int((yield Query(COUNT, [name]))[0][0])
 
 
 @transaction()
-def forget() -> Steps[bool]:
+def forget() -> Queries[bool]:
     """Deletes a batch of expired mail. Returns whether more may be left."""
     more = False
     for statement in FORGET.values():

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from rota.sched.base.ids import RunKey
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 
 NOTE = """
 insert into rota.run_start (job_id, scheduled_for, attempt) select * from unnest(%s::uuid[], %s::timestamptz[], %s::int[]) order by 1, 2
@@ -18,18 +18,18 @@ delete from rota.run_start where ctid = any(array(
 """
 
 
-@transaction(pinned=True, single=True, again=True)
-def note_starts(starts: Sequence[tuple[RunKey, int]]) -> Steps[None]:
+@transaction(use_indexes=True, single=True, again=True)
+def note_starts(starts: Sequence[tuple[RunKey, int]]) -> Queries[None]:
     if rows := [(*key, attempt) for key, attempt in dict(starts).items()]:
         yield Query(NOTE, [list(column) for column in zip(*rows, strict=True)])
 
 
-@transaction(pinned=True, single=True, again=True, reads=True)
-def has_started(key: RunKey, attempt: int) -> Steps[bool]:
+@transaction(use_indexes=True, single=True, again=True, reads=True)
+def has_started(key: RunKey, attempt: int) -> Queries[bool]:
     return bool((yield Query(STARTED, [*key, attempt])))
 
 
 @transaction()
-def forget() -> Steps[bool]:
+def forget() -> Queries[bool]:
     """Deletes a batch of the records of ended runs. Returns whether more may be left."""
     return len((yield Query(FORGET))) == AT_ONCE

@@ -24,7 +24,7 @@ from rota.sched.store.postgres.fragments.columns import JOB_TO_RUN, tick, whole_
 from rota.sched.store.postgres.fragments.conditions import PENDING, SAME_JOB, SAME_RUN
 from rota.sched.store.postgres.fragments.notify import CANCEL_NOTE, WAKE_CHANNEL, late, sleeps_past
 from rota.sched.store.postgres.json_order import job_in_order, job_order
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 lazy from rota.sched.model.access import Sender
 lazy from rota.sched.store.common.changes.statements import Target
 
@@ -169,7 +169,7 @@ where id = %(id)s
 """
 
 
-def cancel(job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
+def cancel(job_id: str, tick: str | None, change: Cancel) -> Queries[Cancelled]:
     params = {"id": job_id, "tick": tick, "running": change.running, "reason": change.why}
     jobs = [] if tick else (yield Query(CANCEL_JOBS, {"ids": text_array([job_id]), "reason": change.why}))
     ((runs, stopping, running),) = yield Query(CANCEL_RUNS, params)
@@ -183,19 +183,19 @@ def _jobs_and_runs(targets: Sequence[Target]) -> tuple[dict[str, str], dict[str,
     return {"ids": text_array(jobs)} if jobs else {}, of_runs
 
 
-def lock_idle(targets: Sequence[Target]) -> Steps[set[Target]]:
+def lock_idle(targets: Sequence[Target]) -> Queries[set[Target]]:
     jobs, runs = _jobs_and_runs(targets)
     idle = {*(yield Query(LOCK_IDLE_JOBS, jobs))} - {*(yield Query(WITH_RUNS, jobs))} if jobs else set()
     return {*((job, None) for (job,) in idle), *((yield Query(LOCK_IDLE_RUNS, runs)) if runs else ())}
 
 
-def end_idle(targets: Sequence[Target], why: str) -> Steps[None]:
+def end_idle(targets: Sequence[Target], why: str) -> Queries[None]:
     for statement, which in zip((CANCEL_JOBS, END_IDLE_RUNS), _jobs_and_runs(targets), strict=True):
         if which:
             yield Query(statement, {**which, "reason": why})
 
 
-def lock_job(job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
+def lock_job(job_id: str, sender: Sender | None) -> Queries[StoredJob | None]:
     rows = yield Query(LOCK, {"id": job_id, **rights_of(sender)})
     if not rows:
         return None
@@ -208,18 +208,18 @@ def lock_job(job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
     return job
 
 
-def redefine(job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
+def redefine(job_id: str, columns: Mapping[str, Any]) -> Queries[None]:
     yield Query(ADD_QUEUES, [[columns["queue"]]])
     as_json = {name: columns[name] and Jsonb(columns[name]) for name in ("schedule", "policy")}
     order = job_order(columns["args"], stored_field(columns["policy"], "meta"))
     yield Query(REDEFINE, {"id": job_id, **columns, **as_json, "json_order": order, "args": for_jsonb(columns["args"])})
 
 
-def add_run(job_id: str, at: datetime) -> Steps[None]:
+def add_run(job_id: str, at: datetime) -> Queries[None]:
     yield Query(EXTRA, {"id": job_id, "at": at})
 
 
-def hasten(job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
+def hasten(job_id: str, begun: Mapping[str, str | None]) -> Queries[list[str]]:
     locked = yield Query(LOCK_RETRYING, {"id": job_id, "ticks": list(begun)})
     ticks = [at for at, begun_at in locked if begun_at == begun[at]]
     if ticks:
@@ -228,19 +228,19 @@ def hasten(job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
     return ticks
 
 
-def note(job_id: str, entry: Mapping[str, Any], kept: int) -> Steps[None]:
+def note(job_id: str, entry: Mapping[str, Any], kept: int) -> Queries[None]:
     yield Query(NOTE, {"id": job_id, "note": Jsonb(entry, lambda value: for_jsonb(json.dumps(value))), "kept": kept})
 
 
-def wake(job_id: str, *, at_once: bool) -> Steps[None]:
+def wake(job_id: str, *, at_once: bool) -> Queries[None]:
     yield Query(WAKE, {"id": job_id, "at_once": at_once})
 
 
-def wake_at_commit(job_id: str | None) -> Steps[None]:
+def wake_at_commit(job_id: str | None) -> Queries[None]:
     yield Query(WAKE_AT_COMMIT, {"id": job_id})
 
 
-def lock_pause(name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
+def lock_pause(name: str, *, queue: bool) -> Queries[tuple[datetime, Paused] | None]:
     rows = yield Query(LOCK_QUEUE_PAUSE if queue else LOCK_JOB_PAUSE, {"id": name})
     if not rows:
         return None
@@ -249,7 +249,7 @@ def lock_pause(name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | Non
     return now, Paused(paused, pause.by, pause.at, pause.reason)
 
 
-def write_pause(name: str, state: Paused, *, queue: bool) -> Steps[None]:
+def write_pause(name: str, state: Paused, *, queue: bool) -> Queries[None]:
     if not queue:  # before the flag, whose trigger reads the pause
         yield from pauses.write_pauses("job", {name: StoredPause(*state[1:]) if state.paused else None})
     yield Query(PAUSE_QUEUE if queue else PAUSE_JOB, {"id": name, "paused": state.paused})

@@ -7,7 +7,7 @@ from typing import Any
 
 from rota.sched.store.postgres.fragments.arrays import quoted
 from rota.sched.store.table_names import POSTGRES, Table
-from rota.sched.store.transaction import Query, Steps, first_value
+from rota.sched.store.transaction import Queries, Query, first_value
 
 TABLES = """
 select c.relname::text,
@@ -40,7 +40,7 @@ select exists (select from found)
 """
 
 
-def tables() -> Steps[dict[str, Table]]:
+def tables() -> Queries[dict[str, Table]]:
     """Leaves out the tables that users have created in the same schema."""
     rows = yield Query(TABLES, [[*POSTGRES]])
     return {name: Table(f"rota.{name}", columns, _WITHOUT_PRIMARY_KEY.get(name, key)) for name, columns, key in rows}
@@ -65,11 +65,11 @@ def query(sql: str, **params: Any) -> Query:
     return Query(re.sub(r"(?P<in>in )?:(?P<name>\w+)", bound, sql), values)
 
 
-def drop_guards(keys: Sequence[Sequence[Any]]) -> Steps[None]:
+def drop_guards(keys: Sequence[Sequence[Any]]) -> Queries[None]:
     if free := (yield Query(LOCK_GUARDS, [[each[0] for each in keys], [each[1] for each in keys]])):
         yield Query(DROP_GUARDS, [[*column] for column in zip(*free, strict=True)])
 
 
-def unname_messages(tenant: str, most: int) -> Steps[bool]:
+def unname_messages(tenant: str, most: int) -> Queries[bool]:
     name = json.dumps(tenant)
     return first_value(UNNAME, {"single": f'"tenant":{name}', "bundled": f",{name}]", "most": most})

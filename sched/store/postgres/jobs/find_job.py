@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from rota.sched.store.postgres.access import PLACES
-from rota.sched.store.transaction import Query, Steps, first_value, transaction
+from rota.sched.store.transaction import Queries, Query, first_value, transaction
 lazy from rota.sched.base.ids import IdRange
 
 
@@ -34,25 +34,25 @@ _TENANTS = (f"(select tenant from rota.{table} where {column} = %(id)s limit 1)"
 TENANT = f"{' union all '.join(_TENANTS)} limit 1"
 
 
-def tenant_of(job_id: str) -> Steps[str | None]:
+def tenant_of(job_id: str) -> Queries[str | None]:
     return first_value(TENANT, {"id": job_id})
 
 
-def jobs_named(name: str, tenant: str | None = None) -> Steps[dict[str, str]]:
+def jobs_named(name: str, tenant: str | None = None) -> Queries[dict[str, str]]:
     return dict((yield Query(NAMED if tenant is None else NAMED_OF_TENANT, {"name": name, "tenant": tenant})))
 
 
-def jobs_with_key(key: str, scope: str = "", tenant: str | None = None) -> Steps[dict[str, str]]:
+def jobs_with_key(key: str, scope: str = "", tenant: str | None = None) -> Queries[dict[str, str]]:
     values = {"key": key, "scope": scope, "tenant": tenant}
     return dict((yield Query(WITH_KEY if tenant is None else WITH_KEY_OF_TENANT, values)))
 
 
-def jobs_between(span: IdRange) -> Steps[list[str]]:
+def jobs_between(span: IdRange) -> Queries[list[str]]:
     return [job_id for (job_id,) in (yield Query(FIND, span._asdict()))]
 
 
 @transaction(single=True, again=True, reads=True)
-def used_keys(keys: Sequence[str]) -> Steps[list[str]]:
+def used_keys(keys: Sequence[str]) -> Queries[list[str]]:
     used = yield Query(
         "select key from rota.key where scope = '' and key = any(%s) and job_id is not null", [list(keys)]
     )

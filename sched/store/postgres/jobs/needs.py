@@ -14,8 +14,8 @@ from rota.sched.store.postgres.fragments.arrays import array, quoted, text_array
 from rota.sched.store.postgres.fragments.conditions import SAME_JOB, state_that
 from rota.sched.store.postgres.fragments.notify import JOBS, NEEDS_NOTE, TURNS, naming_at_commit
 from rota.sched.store.postgres.json_order import text_in_order
-from rota.sched.store.transaction import Query, Steps
-lazy from rota.sched.store.common.needs.waiters import Place
+from rota.sched.store.transaction import Queries, Query
+lazy from rota.sched.store.common.needs.waiters import EdgeKey
 
 _AT_ONCE = 10_000
 """The most edges or ids in one statement."""
@@ -267,14 +267,14 @@ delete from rota.need where ctid = any(array(
 """
 
 
-def _by_ids(statement: str, ids: Sequence[str], **more: Any) -> Steps[list[Any]]:
+def _by_ids(statement: str, ids: Sequence[str], **more: Any) -> Queries[list[Any]]:
     rows = []
     for n in range(0, len(ids), _AT_ONCE):
         rows += yield Query(statement, {"ids": text_array(ids[n : n + _AT_ONCE]), **more})
     return rows
 
 
-def _ids(statement: str, ids: Sequence[str]) -> Steps[set[str]]:
+def _ids(statement: str, ids: Sequence[str]) -> Queries[set[str]]:
     return {job_id for (job_id,) in (yield from _by_ids(statement, ids))}
 
 
@@ -282,129 +282,129 @@ def _noted(rows: list[Any]) -> tuple[int, list[Failure]]:
     return rows[0][0], [Failure(*row[1:]) for row in rows if row[1]]
 
 
-def _place(after: Place) -> dict[str, Any]:
+def _place(after: EdgeKey) -> dict[str, Any]:
     return dict(zip(("waiter", "place", "member"), after, strict=True))
 
 
-def with_edges(waiters: Sequence[str]) -> Steps[set[str]]:
+def with_edges(waiters: Sequence[str]) -> Queries[set[str]]:
     return _ids(WITH_EDGES, waiters)
 
 
-def unfit(ids: Sequence[str]) -> Steps[dict[str, str]]:
+def unfit(ids: Sequence[str]) -> Queries[dict[str, str]]:
     return dict((yield from _by_ids(UNFIT, ids)))
 
 
-def edges_to(members: Sequence[str]) -> Steps[list[Edge]]:
+def edges_to(members: Sequence[str]) -> Queries[list[Edge]]:
     return [Edge(*row) for row in (yield from _by_ids(EDGES_TO, members))]
 
 
-def own_members(waiters: Sequence[str], most: int) -> Steps[list[str]]:
+def own_members(waiters: Sequence[str], most: int) -> Queries[list[str]]:
     return [member for (member,) in (yield from _by_ids(OWN_MEMBERS, waiters, most=most))]
 
 
-def cancelled_among(ids: Sequence[str]) -> Steps[set[str]]:
+def cancelled_among(ids: Sequence[str]) -> Queries[set[str]]:
     return _ids(CANCELLED, ids)
 
 
-def note_members_paused(waiter: str) -> Steps[None]:
+def note_members_paused(waiter: str) -> Queries[None]:
     yield Query("update rota.job set members_paused = true where id = %s", [waiter])
 
 
-def paused_waiters(ids: Sequence[str]) -> Steps[dict[str, bool]]:
+def paused_waiters(ids: Sequence[str]) -> Queries[dict[str, bool]]:
     yield from _by_ids(UNCHANGED, ids)
     return dict((yield from _by_ids(PAUSED_WAITERS, ids)))
 
 
-def lock_edges() -> Steps[None]:
+def lock_edges() -> Queries[None]:
     yield Query(
         "insert into rota.duty (name) values ('edges') on conflict (name) do update set ran_at = clock_timestamp()"
     )
 
 
-def add_edges(edges: Sequence[Edge]) -> Steps[None]:
+def add_edges(edges: Sequence[Edge]) -> Queries[None]:
     for n in range(0, len(edges), _AT_ONCE):
         yield Query(ADD, [array(column) for column in zip(*edges[n : n + _AT_ONCE], strict=True)])
     if ids := list({edge.waiter for edge in edges}):
         yield Query(TELL, [quoted(" ".join(ids[n : n + _IN_A_NOTE]) for n in range(0, len(ids), _IN_A_NOTE))])
 
 
-def waiting_for(members: Sequence[str]) -> Steps[list[str]]:
+def waiting_for(members: Sequence[str]) -> Queries[list[str]]:
     return list((yield from _ids(WAITING_FOR, members)))
 
 
-def first_open(waiters: Sequence[str], each: int) -> Steps[list[OpenEdge]]:
+def first_open(waiters: Sequence[str], each: int) -> Queries[list[OpenEdge]]:
     return [OpenEdge(*row) for row in (yield from _by_ids(FIRST_OPEN, waiters, each=each))]
 
 
-def open_after(after: Place | None, most: int) -> Steps[list[OpenEdge]]:
+def open_after(after: EdgeKey | None, most: int) -> Queries[list[OpenEdge]]:
     query = Query(OPEN_AFTER, {**_place(after), "most": most}) if after else Query(LAST_OPEN, {"most": most})
     return [OpenEdge(*row) for row in (yield query)]
 
 
-def lock_waiters(ids: Sequence[str]) -> Steps[dict[str, bool]]:
+def lock_waiters(ids: Sequence[str]) -> Queries[dict[str, bool]]:
     return {job_id: bool(mine) for job_id, mine, waits in (yield from _by_ids(LOCK, ids)) if mine or not waits}
 
 
-def note_ends(edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
+def note_ends(edges: Sequence[OpenEdge]) -> Queries[tuple[int, list[Failure]]]:
     if not edges:
         return 0, []
     rows = yield Query(NOTE, [array(column) for column in zip(*sorted(edge[:3] for edge in edges), strict=True)])
     return _noted(rows)
 
 
-def note_blocked(edges: Sequence[OpenEdge], reason: str) -> Steps[None]:
+def note_blocked(edges: Sequence[OpenEdge], reason: str) -> Queries[None]:
     yield Query(NOTE_BLOCKED, [reason, *(array(column) for column in zip(*(edge[:3] for edge in edges), strict=True))])
 
 
-def note_first(waiter: str, most: int) -> Steps[tuple[int, list[Failure]]]:
+def note_first(waiter: str, most: int) -> Queries[tuple[int, list[Failure]]]:
     return _noted((yield Query(NOTE_FIRST, [waiter, most])))
 
 
-def still_open(waiters: Sequence[str]) -> Steps[set[str]]:
+def still_open(waiters: Sequence[str]) -> Queries[set[str]]:
     return _ids(STILL_OPEN, waiters)
 
 
-def reopen(waiters: Sequence[str]) -> Steps[set[str]]:
+def reopen(waiters: Sequence[str]) -> Queries[set[str]]:
     return _ids(REOPEN, waiters)
 
 
-def release(waiters: Sequence[str]) -> Steps[None]:
+def release(waiters: Sequence[str]) -> Queries[None]:
     yield from _by_ids(RELEASE, waiters)
 
 
-def give_up(reasons: Mapping[str, str]) -> Steps[None]:
+def give_up(reasons: Mapping[str, str]) -> Queries[None]:
     yield Query(GIVE_UP, [text_array(reasons), quoted(reasons.values())])
 
 
-def member_rows(after: Place, most: int, *, results: bool) -> Steps[list[Any]]:
+def member_rows(after: EdgeKey, most: int, *, results: bool) -> Queries[list[Any]]:
     rows = yield Query(MEMBERS, {**_place(after), "most": most, "results": results})
     return [(*row, text_in_order(result, order)) for *row, result, order in rows]
 
 
-def member_states(waiter: str, named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
+def member_states(waiter: str, named: int) -> Queries[dict[str, tuple[int, list[str]]]]:
     return {state: (n, ids) for state, n, ids in (yield Query(STATES, {"waiter": waiter, "named": named}))}
 
 
-def states_of_all(waiters: Sequence[str], named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
+def states_of_all(waiters: Sequence[str], named: int) -> Queries[dict[str, tuple[int, list[str]]]]:
     rows = yield Query(STATES_OF_ALL, {"ids": text_array(waiters), "named": named})
     return {state: (n, ids) for state, n, ids in rows}
 
 
-def branches(waiter: str) -> Steps[list[Branch]]:
+def branches(waiter: str) -> Queries[list[Branch]]:
     return [Branch(*row) for row in (yield Query(BRANCHES, {"waiter": waiter}))]
 
 
-def await_end(job_id: str) -> Steps[None]:
+def await_end(job_id: str) -> Queries[None]:
     yield Query("select from rota.run where job_id = %s for share", [job_id])
 
 
-def unchecked(seconds: float, most: int) -> Steps[list[str]]:
+def unchecked(seconds: float, most: int) -> Queries[list[str]]:
     return [job_id for (job_id,) in (yield Query(UNCHECKED, [seconds, most]))]
 
 
-def checked(waiters: Sequence[str]) -> Steps[None]:
+def checked(waiters: Sequence[str]) -> Queries[None]:
     yield from _by_ids(CHECKED, waiters)
 
 
-def drop_edges(waiters: Sequence[str], most: int) -> Steps[None]:
+def drop_edges(waiters: Sequence[str], most: int) -> Queries[None]:
     yield from _by_ids(DROP, waiters, most=most)

@@ -15,7 +15,7 @@ from rota.sched.store.postgres.fragments.columns import CANCELLED_FOR, tick
 from rota.sched.store.postgres.fragments.conditions import PENDING, SAME_RUN
 from rota.sched.store.postgres.fragments.notify import SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.postgres.jobs.submit import reserve_keys
-from rota.sched.store.transaction import Query, Steps, first_value
+from rota.sched.store.transaction import Queries, Query, first_value
 
 _OF_KEY = "where scope = %s and key = %s and tenant = %s"
 # Under SERIALIZABLE, a search for a missing key would conflict with every transaction that stores a nearby key. So the
@@ -104,7 +104,7 @@ on conflict (scope, key, tenant) do update set job_id = excluded.job_id, request
 """
 
 
-def drop_stopped(jobs: Collection[str]) -> Steps[list[RunKey]]:
+def drop_stopped(jobs: Collection[str]) -> Queries[list[RunKey]]:
     """Cancels the waiting runs of these jobs, if the job was replaced or the run was cancelled during an attempt.
 
     Returns the runs that it has cancelled.
@@ -113,7 +113,7 @@ def drop_stopped(jobs: Collection[str]) -> Steps[list[RunKey]]:
     return [RunKey(job_id, at) for job_id, at, _ in rows]
 
 
-def is_stopped(key: RunKey) -> Steps[bool]:
+def is_stopped(key: RunKey) -> Queries[bool]:
     return bool(
         (yield Query(f"select 1 from rota.run r where job_id = %s and scheduled_for = %s and {IS_STOPPED}", key))
     )
@@ -123,7 +123,7 @@ def _key(job: NewJob) -> list[str | None]:
     return [job.scope, job.key, job.tenant or ""]
 
 
-def lock_key(job: NewJob) -> Steps[str | None]:
+def lock_key(job: NewJob) -> Queries[str | None]:
     if job.tenant:  # every submit locks the guard first
         yield from reserve_keys([job])
     values = {"scope": job.scope, "key": job.key, "tenant": job.tenant or "", "id": job.id}
@@ -131,53 +131,53 @@ def lock_key(job: NewJob) -> Steps[str | None]:
     return holder
 
 
-def free_key(job: NewJob) -> Steps[None]:
+def free_key(job: NewJob) -> Queries[None]:
     yield Query(FREE_KEY, _key(job))
 
 
-def has_future(job_id: str) -> Steps[bool]:
+def has_future(job_id: str) -> Queries[bool]:
     ((found, old_snapshot),) = yield Query(HAS_FUTURE, {"id": job_id})
     if found and old_snapshot:
         yield Query(STILL_ALIVE, {"id": job_id})
     return bool(found)
 
 
-def is_there(job_id: str) -> Steps[bool]:
+def is_there(job_id: str) -> Queries[bool]:
     return first_value(IS_THERE, {"id": job_id})
 
 
-def note_replaced(job_id: str, replacement: str) -> Steps[None]:
+def note_replaced(job_id: str, replacement: str) -> Queries[None]:
     yield Query(NOTE_REPLACED, [job_id, replacement])
 
 
-def replacements(ids: Iterable[str]) -> Steps[dict[str, str]]:
+def replacements(ids: Iterable[str]) -> Queries[dict[str, str]]:
     return dict((yield Query(REPLACEMENTS, [array(ids)])))
 
 
-def replaced_by(ids: Sequence[str]) -> Steps[dict[str, str]]:
+def replaced_by(ids: Sequence[str]) -> Queries[dict[str, str]]:
     return dict((yield Query(REPLACED_BY, [array(ids)])))
 
 
-def note_runner(job: NewJob, runner: str) -> Steps[None]:
+def note_runner(job: NewJob, runner: str) -> Queries[None]:
     yield Query(NOTE_RUNNER, [*_key(job), runner])
 
 
-def runner(job: NewJob) -> Steps[str | None]:
+def runner(job: NewJob) -> Queries[str | None]:
     return first_value(RUNNER, _key(job))
 
 
-def note_former(job: NewJob, former: str) -> Steps[None]:  # noqa: ARG001 - the key has it
+def note_former(job: NewJob, former: str) -> Queries[None]:  # noqa: ARG001 - the key has it
     yield Query(NOTE_FORMER, _key(job))
 
 
-def key_holders(ids: Sequence[str], *, lock: bool = False) -> Steps[dict[str, tuple[object, str | None]]]:
+def key_holders(ids: Sequence[str], *, lock: bool = False) -> Queries[dict[str, tuple[object, str | None]]]:
     rows = yield Query(HOLDERS if lock else READ_HOLDERS, [array(ids)])
     return {job_id: (tuple(key), holder) for job_id, *key, holder in rows}
 
 
-def lock_former_keys(ids: Sequence[str]) -> Steps[dict[str, tuple[object, str | None]]]:
+def lock_former_keys(ids: Sequence[str]) -> Queries[dict[str, tuple[object, str | None]]]:
     return key_holders(ids, lock=True)
 
 
-def give_key_back(job_id: str) -> Steps[None]:
+def give_key_back(job_id: str) -> Queries[None]:
     yield Query(GIVE_BACK, [job_id])

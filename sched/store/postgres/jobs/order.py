@@ -5,13 +5,13 @@ A job that waits for its turn has no due time. The trigger `leave_line` removes 
 
 from collections.abc import Collection, Mapping, Sequence
 
-from rota.sched.model.order import COUNTED, RETRY_SECONDS, SEARCHED, First, Head, Place
+from rota.sched.model.order import COUNTED, RETRY_SECONDS, SEARCHED, First, Head, LineEntry
 from rota.sched.store.postgres import pauses
 from rota.sched.store.postgres.fragments.arrays import array, quoted, text_array
 from rota.sched.store.postgres.fragments.columns import tick
 from rota.sched.store.postgres.fragments.conditions import SAME_JOB, SAME_RUN
 from rota.sched.store.postgres.fragments.notify import JOBS, RUNS, TURNS, naming, naming_at_commit
-from rota.sched.store.transaction import Query, Steps, first_value
+from rota.sched.store.transaction import Queries, Query, first_value
 
 NOTES = 1000
 """The most notes that a scheduler reads at a time."""
@@ -151,28 +151,28 @@ where not %(dead)s or exists (select from rota.dead d where d.job_id = x.id for 
 """
 
 
-def lock_lines(added: Mapping[str, int]) -> Steps[dict[str, int]]:
+def lock_lines(added: Mapping[str, int]) -> Queries[dict[str, int]]:
     return dict((yield Query(LOCK_LINES, [quoted(added), array(added.values())])))
 
 
-def add_places(places: Sequence[Place], *, redriven: bool = False) -> Steps[None]:
+def add_places(places: Sequence[LineEntry], *, redriven: bool = False) -> Queries[None]:
     ids, keys, positions, releases, _ = zip(*places, strict=True)
     yield Query(
         ADD_REDRIVEN if redriven else ADD_PLACES, [text_array(ids), quoted(keys), array(positions), array(releases)]
     )
 
 
-def places_of(ids: Sequence[str]) -> Steps[list[Place]]:
+def places_of(ids: Sequence[str]) -> Queries[list[LineEntry]]:
     found = f"select {_PLACE} from unnest(%s::uuid[]) x(id) join rota.order_place p on {_ITS_PLACE}"
-    return [Place(*row) for row in (yield Query(found, [text_array(ids)]))]
+    return [LineEntry(*row) for row in (yield Query(found, [text_array(ids)]))]
 
 
-def revive_places(ids: Sequence[str]) -> Steps[set[str]]:
+def revive_places(ids: Sequence[str]) -> Queries[set[str]]:
     revive = f"update rota.order_place p set died = false from unnest(%s::uuid[]) x(id) where {_ITS_PLACE} returning job_id::text"
     return {job_id for (job_id,) in (yield Query(revive, [text_array(ids)]))}
 
 
-def lock_first_waiter(key: str) -> Steps[int | None]:
+def lock_first_waiter(key: str) -> Queries[int | None]:
     return first_value(
         """select p.position from rota.order_place p join rota.job j on j.id = p.job_id
         where p.order_key = %s and j.needs is not null order by p.position limit 1 for no key update of j""",
@@ -180,38 +180,38 @@ def lock_first_waiter(key: str) -> Steps[int | None]:
     )
 
 
-def leave_lines(ids: Sequence[str], *, dead: bool) -> Steps[None]:
+def leave_lines(ids: Sequence[str], *, dead: bool) -> Queries[None]:
     yield Query(LEAVE_LINES, {"ids": text_array(ids), "dead": dead})
 
 
-def note_lines(keys: Collection[str]) -> Steps[None]:
+def note_lines(keys: Collection[str]) -> Queries[None]:
     noted = f"with noted as (insert into rota.order_note (order_key) select unnest(%s::text[])) select {_WAKE}"
     yield Query(noted, [quoted(keys)])
 
 
-def lines_after(key: str, most: int) -> Steps[list[str]]:
+def lines_after(key: str, most: int) -> Queries[list[str]]:
     rows = yield Query(
         "select order_key from rota.order_line where order_key > %s order by order_key limit %s", [key, most]
     )
     return [each for (each,) in rows]
 
 
-def first_jobs(keys: Collection[str]) -> Steps[list[First]]:
+def first_jobs(keys: Collection[str]) -> Queries[list[First]]:
     return [First(*row) for row in (yield Query(FIRST_JOBS, [quoted(keys)]))]
 
 
-def drop_lines(lasts: Mapping[str, int]) -> Steps[None]:
+def drop_lines(lasts: Mapping[str, int]) -> Queries[None]:
     yield Query(DROP_LINES, [quoted(lasts), array(lasts.values())])
 
 
-def count_places(key: str, above: int, below: int) -> Steps[tuple[int, int, int]]:
+def count_places(key: str, above: int, below: int) -> Queries[tuple[int, int, int]]:
     ((count, low, high),) = yield Query(COUNT_PLACES, {"key": key, "above": above, "below": below})
     return count, low, high
 
 
-def dead_places(most: int) -> Steps[list[tuple[Place, int]]]:
-    return [(Place(*place), last or 0) for *place, last in (yield Query(DEAD_PLACES, [most]))]
+def dead_places(most: int) -> Queries[list[tuple[LineEntry, int]]]:
+    return [(LineEntry(*place), last or 0) for *place, last in (yield Query(DEAD_PLACES, [most]))]
 
 
-def heads() -> Steps[list[Head]]:
+def heads() -> Queries[list[Head]]:
     return [Head(*row) for row in (yield Query(HEADS))]

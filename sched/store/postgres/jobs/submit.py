@@ -24,7 +24,7 @@ from rota.sched.store.postgres.fragments.clauses import ADD_QUEUES
 from rota.sched.store.postgres.fragments.columns import columns, tick
 from rota.sched.store.postgres.fragments.notify import JOBS, WAKE_CHANNEL, late, naming, naming_at_commit, sleeps_past
 from rota.sched.store.postgres.json_order import job_order
-from rota.sched.store.transaction import Query, Rows, Steps, Transaction, apart, transaction
+from rota.sched.store.transaction import Queries, Query, Rows, Transaction, apart, transaction
 from rota.sched.timing.schedule import Once, Schedule
 lazy from rota.sched.base.errors import Refused
 lazy from rota.sched.model.planning import first_due
@@ -254,10 +254,12 @@ def submit(
     alone = len(jobs) == 1 and jobs[0].on_conflict == "refuse" and not getattr(jobs[0].when, "own_calendar", None)
     single = own_transaction and not repeated and (alone or all(job.plain for job in jobs))
     steps = partial(_submit, store, jobs, repeated=repeated, always_wake=not own_transaction)
-    return Transaction("submit", steps, pinned=True, single=single)
+    return Transaction("submit", steps, use_indexes=True, single=single)
 
 
-def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, always_wake: bool) -> Steps[list[JobRef | Refused]]:
+def _submit(
+    store: Base, jobs: Sequence[NewJob], *, repeated: bool, always_wake: bool
+) -> Queries[list[JobRef | Refused]]:
     """Stores jobs in rounds. Nearly always, one round is enough.
 
     Another round is needed for jobs that repeat a key of the same batch, that use a new queue, or that conflict with a job
@@ -314,16 +316,16 @@ def _identity(job: NewJob) -> tuple[str, str, str]:
     return (job.name, "", "") if job.name else ("", job.scope, job.key or job.id)
 
 
-def _take_over(store: Base, job: NewJob, *, repeated: bool, always_wake: bool) -> Steps[JobRef | NewJob]:
+def _take_over(store: Base, job: NewJob, *, repeated: bool, always_wake: bool) -> Queries[JobRef | NewJob]:
     """Deals with the job that has the key or name of a new one. Returns the job if it still has to be stored."""
     if job.name is None:
         return (yield from take_over(store, job, repeated=repeated))
     if always_wake:
         yield from add_queues_apart(store, [job.queue])
 
-    def add(jobs: list[NewJob]) -> Steps[list[JobRef | Refused]]:
+    def add(jobs: list[NewJob]) -> Queries[list[JobRef | Refused]]:
         plain = [each._replace(on_conflict="refuse") for each in jobs]
-        return store.submit(plain, own_transaction=not always_wake).steps()
+        return store.submit(plain, own_transaction=not always_wake).queries()
 
     named = yield from store.jobs_named(job.name, job.tenant or "")
     taken = yield from upsert(store, job, named, add, repeated=repeated)
@@ -332,13 +334,13 @@ def _take_over(store: Base, job: NewJob, *, repeated: bool, always_wake: bool) -
     return taken
 
 
-def reserve_keys(jobs: Sequence[NewJob]) -> Steps[None]:
+def reserve_keys(jobs: Sequence[NewJob]) -> Queries[None]:
     ids = {(job.scope, job.key, tenant): job.id for job in jobs for tenant in ("", job.tenant or "")}
     scopes, keys, tenants = zip(*ids, strict=True)
     yield Query(RESERVE_KEYS, [quoted(scopes), quoted_or_null(keys), quoted(tenants), array(ids.values())])
 
 
-def add_queues_apart(store: Base, queues: Iterable[str]) -> Steps[bool]:
+def add_queues_apart(store: Base, queues: Iterable[str]) -> Queries[bool]:
     """Creates missing queues on a separate connection. Returns whether all queues exist now.
 
     An uncommitted queue row in the caller's transaction would block the queue's workers.
@@ -348,7 +350,7 @@ def add_queues_apart(store: Base, queues: Iterable[str]) -> Steps[bool]:
 
 
 @transaction(single=True, again=True)
-def _add_queues(names: Sequence[str]) -> Steps[bool]:
+def _add_queues(names: Sequence[str]) -> Queries[bool]:
     yield Query(ADD_QUEUES, [names])
     return True
 
@@ -360,7 +362,7 @@ def _alike(jobs: Sequence[NewJob]) -> bool:
     return len(jobs) == 1 or list(map(_COMMON, jobs)).count(_COMMON(jobs[0])) == len(jobs)
 
 
-def _store_alike(jobs: Sequence[NewJob], *, always_wake: bool) -> Steps[list[str]]:
+def _store_alike(jobs: Sequence[NewJob], *, always_wake: bool) -> Queries[list[str]]:
     """Stores jobs that are alike, and returns the ids of the stored ones."""
     job, many = jobs[0], len(jobs) > 1
     params = {name: value for name in SUBMITTED if (value := getattr(job, name)) is not None}
@@ -387,7 +389,7 @@ def _ids(rows: Rows) -> list[str]:
 
 def _store(
     jobs: Sequence[NewJob], now: datetime | None, *, new_queues: bool | None, always_wake: bool
-) -> Steps[dict[str, JobRef | Refused]]:
+) -> Queries[dict[str, JobRef | Refused]]:
     """Stores jobs with distinct keys. Jobs that are missing from the result were not stored and need another try."""
     parts = {"keyed": any(job.key is not None for job in jobs), "recurring": now is not None}
     parts["recurring"] |= any(job.waits_for for job in jobs)

@@ -18,11 +18,11 @@ from rota.sched.model.limits import JOB
 from rota.sched.model.limits.admission import HeldGroup, Slot
 from rota.sched.model.states import is_under_way, takes_slot
 from rota.sched.store.common.limits.admission import free_of
-from rota.sched.store.common.limits.find_turns import Bookmarks, look
+from rota.sched.store.common.limits.next_starts import Bookmarks, look
 from rota.sched.store.lane_store import Admitted
 from rota.sched.store.pauses import split_state
 from rota.sched.store.postgres.fragments.arrays import array, quoted
-from rota.sched.store.postgres.fragments.clauses import LIVE_MEMBER
+from rota.sched.store.postgres.fragments.clauses import LIVE_NODE
 from rota.sched.store.postgres.fragments.columns import tick
 from rota.sched.store.postgres.fragments.conditions import FREE, HELD, IDLE, SAME_RUN, any_priority, state_that
 from rota.sched.store.postgres.fragments.gates import ALONE, gates, kinds
@@ -30,7 +30,7 @@ from rota.sched.store.postgres.fragments.overlap import NO_OWN_RUN
 from rota.sched.store.postgres.jobs.on_conflict import drop_stopped
 from rota.sched.store.postgres.limits.held import IS_NOTED, hold_paused
 from rota.sched.store.postgres.limits.rates import NUMBERS
-from rota.sched.store.transaction import Query, Steps, first_value
+from rota.sched.store.transaction import Queries, Query, first_value
 lazy from rota.sched.store.postgres.base import Base
 
 # Counts the slots in use. `ready_at` is the time at which a scheduler is to publish a run. A run that has one takes no
@@ -149,7 +149,7 @@ def _admit(order: str, which: str = f"{_PRIORITY} = g.priority") -> str:
     statements then need an extra lookup to see whether the row is still locked (FREE in fragments/conditions.py).
     """
     return f"""
-with {LIVE_MEMBER},
+with {LIVE_NODE},
 next as materialized (
   select r.*, j.paused or {IS_NOTED} as paused,
     coalesce(j.alone, strpos(r.limits, '["{JOB}' || r.id) > 0) as alone
@@ -164,7 +164,7 @@ turn as materialized (
   select place, paused, limits, coalesce({gates("next", "id", "alone", batch=True)} = limits collate "C", false) as starts from next
 )
 update rota.run r set state = 'waiting', waits_for = null, dispatch = case when x.starts then nextval('rota.number') end,
-  given_turn_at = null, scheduler = %(member)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,
+  given_turn_at = null, scheduler = %(node)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,
   ready_at = case when not x.starts then clock_timestamp() end, limits = case when x.starts then r.limits end,
   paced = x.limits = any(%(paced)s::text[])
 from turn x where r.ctid = x.place and {FREE}
@@ -177,7 +177,7 @@ IN_TURN = _admit("r.begun_at is null, r.due_at", "true")
 """For runs that must not overlap. One that has begun goes on first, although a sleep has made it due later."""
 
 
-def occupied() -> Steps[list[Slot]]:
+def occupied() -> Queries[list[Slot]]:
     return [Slot(*row) for row in (yield Query(SLOTS))]
 
 
@@ -185,33 +185,33 @@ def _group(limits: str, held: int, since: str, level: int) -> HeldGroup:
     return HeldGroup(limits, held, since, priority=level)
 
 
-def held_groups(most: int) -> Steps[list[HeldGroup]]:
+def held_groups(most: int) -> Queries[list[HeldGroup]]:
     paused = [HeldGroup(*row)._replace(paused=True) for row in (yield Query(PAUSED_GROUPS, {"most": most}))]
     return [_group(*row) for row in (yield Query(GROUPS, {"most": most}))] + paused
 
 
-def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
+def held_between(low: str, high: str, most: int) -> Queries[list[str]]:
     return [gates for (gates,) in (yield Query(BETWEEN, {"low": low, "high": high, "most": most}))]
 
 
-def held_in(gates: Sequence[str], most: int) -> Steps[list[HeldGroup]]:
+def held_in(gates: Sequence[str], most: int) -> Queries[list[HeldGroup]]:
     return [_group(*row) for row in (yield Query(GROUPS_IN, {"gates": quoted(gates), "most": most}))]
 
 
-def cost_arguments(gates: Sequence[str], most: int | None, priority: int) -> Steps[list[tuple[str, str, str | None]]]:
+def cost_arguments(gates: Sequence[str], most: int | None, priority: int) -> Queries[list[tuple[str, str, str | None]]]:
     params = {"gates": quoted(gates), "most": most, "priority": priority}
     return list((yield Query(HELD_ARGUMENTS if most else PUBLISHED_ARGUMENTS, params)))
 
 
-def withdraw_groups(name: str, gates: Sequence[str]) -> Steps[None]:  # noqa: ARG001 - the gates have the name
+def withdraw_groups(name: str, gates: Sequence[str]) -> Queries[None]:  # noqa: ARG001 - the gates have the name
     yield Query(WITHDRAW_GROUPS, {"gates": list(gates)})
 
 
-def ahead(limits: str, due_at: str, most: int, priority: int) -> Steps[int]:
+def ahead(limits: str, due_at: str, most: int, priority: int) -> Queries[int]:
     return first_value(AHEAD, {"limits": limits, "due_at": due_at, "most": most, "priority": priority})
 
 
-def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
+def free_jobs(ids: Sequence[str]) -> Queries[set[str]]:
     free = {job for (job,) in (yield Query(LOCK_JOBS, {"ids": ids}))}
     busy = yield Query(BUSY_JOBS, {"ids": ids})
     yield from drop_stopped({job for job, _ in busy})  # an attempt may have ended before its job's replace committed
@@ -219,14 +219,14 @@ def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
 
 
 def admit(  # noqa: PLR0913, PLR0917 - as `LaneStore` declares it
-    store: Base, member: int, bookmarks: Bookmarks, queues: Collection[str], now: datetime, most: int
-) -> Steps[Admitted]:
+    store: Base, node: int, bookmarks: Bookmarks, queues: Collection[str], now: datetime, most: int
+) -> Queries[Admitted]:
     turns = yield from look(store, bookmarks, queues, now, most)
     rows = []
     ways = {group: IN_TURN if group.begun else PROBE if group in turns.probes else ADMIT for group in turns.take}
     for statement in (ADMIT, PROBE, IN_TURN):
         if take := {group: n for group, n in turns.take.items() if ways[group] is statement}:
-            params = {"member": member, "groups": quoted(each.limits for each in take), "numbers": array(take.values())}
+            params = {"node": node, "groups": quoted(each.limits for each in take), "numbers": array(take.values())}
             params["priorities"] = array(each.priority for each in take)
             rows += yield Query(statement, params | {"paced": quoted(turns.paced)})
     given = {Dispatch(number, *run): limits for limits, number, *run, _ in rows if number}

@@ -12,7 +12,7 @@ from rota.sched.store.postgres import pauses
 from rota.sched.store.postgres.fragments.arrays import array
 from rota.sched.store.postgres.fragments.columns import JOB_TO_RUN, tick, with_nominal
 from rota.sched.store.postgres.fragments.conditions import IDLE, PENDING, SAME_RUN
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 lazy from rota.sched.model.attempts import Dispatch
 
 # This waits for a worker that is beginning a run, and then leaves that run out. Schedulers and workers skip the locked runs.
@@ -92,33 +92,33 @@ from stopped x where {SAME_RUN} returning r.job_id::text, {tick("r.scheduled_for
 """
 
 
-def lock_pending(job_id: str) -> Steps[list[str]]:
+def lock_pending(job_id: str) -> Queries[list[str]]:
     return [at for (at,) in (yield Query(LOCK_PENDING, {"id": job_id}))]
 
 
-def unclaim(job_id: str, tick: str) -> Steps[None]:
+def unclaim(job_id: str, tick: str) -> Queries[None]:
     yield Query(UNCLAIM, {"id": job_id, "tick": tick})
 
 
-def write_held(job_id: str, runs: Sequence[HeldRun]) -> Steps[None]:
+def write_held(job_id: str, runs: Sequence[HeldRun]) -> Queries[None]:
     if runs:
         yield Query(
             WRITE_HELD, {"id": job_id, **{name: [getattr(run, name) for run in runs] for name in runs[0]._fields}}
         )
 
 
-def note_pause(job_id: str, who: tuple[str, str, str | None] | None) -> Steps[bool]:
+def note_pause(job_id: str, who: tuple[str, str, str | None] | None) -> Queries[bool]:
     by, at, reason = who or (None, None, None)
     return bool(
         (yield Query(NOTE_PAUSE if who else FORGET_PAUSE, {"id": job_id, "by": by, "at": at, "reason": reason}))
     )
 
 
-def inherit(job_id: str, ticks: Sequence[str]) -> Steps[None]:
+def inherit(job_id: str, ticks: Sequence[str]) -> Queries[None]:
     yield Query(INHERIT, {"id": job_id, "ticks": array(ticks)})
 
 
-def hold_paused(runs: Sequence[Dispatch | RunKey]) -> Steps[set[RunKey]]:
+def hold_paused(runs: Sequence[Dispatch | RunKey]) -> Queries[set[RunKey]]:
     """Holds those of these runs that the pause of their job stops, and returns them."""
     keys = {"ids": array(run.job_id for run in runs), "ticks": array(run.scheduled_for for run in runs)}
     return {RunKey(*row) for row in (yield Query(HOLD_PAUSED, keys))} if runs else set()

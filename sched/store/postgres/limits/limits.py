@@ -13,7 +13,7 @@ from rota.sched.store.postgres.fragments.conditions import ALIVE, HELD, SAME_RUN
 from rota.sched.store.postgres.fragments.gates import alone, covers, gates, key_of
 from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL
 from rota.sched.store.postgres.pauses import FIELDS, write_pauses
-from rota.sched.store.transaction import Query, Steps, first_value
+from rota.sched.store.transaction import Queries, Query, first_value
 lazy from rota.sched.model.limits.admission import HeldGroup
 
 LOCK = "select clock_timestamp() from rota.duty where name = 'turns' for update"
@@ -100,20 +100,20 @@ where {_OUTDATED}
 """
 
 
-def clock() -> Steps[datetime]:
+def clock() -> Queries[datetime]:
     return first_value("select clock_timestamp()")
 
 
-def lock_turns() -> Steps[datetime]:
+def lock_turns() -> Queries[datetime]:
     rows: list[tuple[datetime]] = yield Query(LOCK)
     return rows[0][0]
 
 
-def known_limits() -> Steps[dict[str, StoredLimit]]:
+def known_limits() -> Queries[dict[str, StoredLimit]]:
     return _by_name((yield Query(LIMITS)))
 
 
-def named_limits(names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
+def named_limits(names: Collection[str]) -> Queries[dict[str, StoredLimit]]:
     rows = (yield Query(f"{LIMITS} where name = any(%s::text[])", [list(names)])) if names else []
     return _by_name(rows)
 
@@ -125,7 +125,7 @@ def _by_name(rows: Sequence[Any]) -> dict[str, StoredLimit]:
     }
 
 
-def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:
+def write_limits(limits: Mapping[str, StoredLimit]) -> Queries[None]:
     pauses = {}
     for name, limit in sorted(limits.items()):
         state, pauses[name] = split_state(limit.state)
@@ -136,17 +136,17 @@ def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:
         yield Query("delete from rota.limits where name = any(%s)", [useless])
 
 
-def withdraw(name: str | None) -> Steps[None]:
+def withdraw(name: str | None) -> Queries[None]:
     yield Query(CLAIMS)
     yield Query(WITHDRAW, {"name": name})
 
 
-def renewal() -> Steps[Progress | None]:
+def renewal() -> Queries[Progress | None]:
     rows = yield Query(RENEWAL)
     return Progress(*rows[0]) if rows else None
 
 
-def note_renewal(progress: Progress | None) -> Steps[None]:
+def note_renewal(progress: Progress | None) -> Queries[None]:
     if not (yield Query(RENEWAL)):
         yield Query(f"notify {WAKE_CHANNEL}")
     if progress is None:
@@ -155,7 +155,7 @@ def note_renewal(progress: Progress | None) -> Steps[None]:
         yield Query(NOTE_RENEWAL, [*(progress.after or (None, None)), progress.again])
 
 
-def renew_gates(after: Sequence[str] | None, most: int) -> Steps[Progress]:
+def renew_gates(after: Sequence[str] | None, most: int) -> Queries[Progress]:
     job_id, at = after or _FIRST
     ((last, renewed, outdated),) = yield Query(REGATE, {"id": job_id, "tick": at, "most": most})
     if renewed:
@@ -163,7 +163,7 @@ def renew_gates(after: Sequence[str] | None, most: int) -> Steps[Progress]:
     return Progress(last, renewed < outdated)
 
 
-def outdated(take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
+def outdated(take: Mapping[HeldGroup, int]) -> Queries[set[str]]:
     groups = {"groups": [group.limits for group in take], "priorities": [group.priority for group in take]}
     rows = yield Query(OUTDATED, {**groups, "numbers": list(take.values())})
     return {limits for (limits,) in rows}

@@ -13,7 +13,7 @@ from rota.sched.model.limits.pace import TOLERANCE, LatestStart, costs_of, pace,
 from rota.sched.store.common.limits.hours import with_hours
 from rota.sched.store.postgres.fragments.arrays import array
 from rota.sched.store.postgres.limits.limits import named_limits
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 lazy from rota.sched.store.postgres.base import Base
 
 NUMBERS = """(select jsonb_object_agg(key, value)::text
@@ -67,24 +67,24 @@ delete from rota.latest_start where scope = any(array(select scope from rota.lat
 """
 
 
-def latest_starts(scopes: Collection[str]) -> Steps[dict[str, tuple[float, float]]]:
+def latest_starts(scopes: Collection[str]) -> Queries[dict[str, tuple[float, float]]]:
     return {scope: (began, cost) for scope, began, cost in (yield Query(LATEST, [array(scopes)]))}
 
 
-def lock_starts(scopes: Sequence[str]) -> Steps[None]:
+def lock_starts(scopes: Sequence[str]) -> Queries[None]:
     yield Query(LOCK, [array(scopes)])
 
 
-def write_starts(starts: Sequence[LatestStart]) -> Steps[None]:
+def write_starts(starts: Sequence[LatestStart]) -> Queries[None]:
     scopes, began, matters, costs = map(array, zip(*starts, strict=True))
     yield Query(WRITE, {"scopes": scopes, "began": began, "matters": matters, "costs": costs})
 
 
-def keep_starts(seconds: float) -> Steps[None]:
+def keep_starts(seconds: float) -> Queries[None]:
     yield Query(KEEP, {"seconds": seconds})
 
 
-def count_starts[K](store: Base, starting: Mapping[K, tuple[str, str, str | None]]) -> Steps[dict[K, float]]:
+def count_starts[K](store: Base, starting: Mapping[K, tuple[str, str, str | None]]) -> Queries[dict[K, float]]:
     """Records the starts of runs against their rate limits. `starting` has each run's `limits`, handler and NUMBERS.
 
     Returns the runs that are too early or have a closed limit, with the seconds that they have to wait.

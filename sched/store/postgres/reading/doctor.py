@@ -12,7 +12,7 @@ from rota.sched.store.postgres.search_path import search_path_checks
 from rota.sched.store.postgres.upkeep.events import event_view
 from rota.sched.store.postgres.versions import SCHEMA, Schema, mismatch
 from rota.sched.store.status import late_days
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 from rota.sched.store.views import Check, Row
 lazy from rota.sched.store.postgres.base import Base
 
@@ -118,7 +118,7 @@ order by 1
 
 
 @transaction()
-def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list[Check]]:
+def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Queries[list[Check]]:
     """Checks schema, connections, history, replication, bloat, snapshots, ids, handler names and numbers."""
     schema = yield from _schema(store.masked_url)
     if schema.state == "failed":
@@ -131,7 +131,7 @@ def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list
     return [*checks, (yield from _numbers(seen, renumber=renumber))]
 
 
-def _schema(url: str) -> Steps[Check]:
+def _schema(url: str) -> Queries[Check]:
     ((server,),) = yield Query(SERVER)
     schema = Schema(*(yield Query(SCHEMA))[0])
     text = f"{url}, PostgreSQL {server}, schema {schema.version}"
@@ -143,7 +143,7 @@ def _schema(url: str) -> Steps[Check]:
     return Check("store", "ok", text)
 
 
-def _history() -> Steps[list[Check]]:
+def _history() -> Queries[list[Check]]:
     """Whether the tables for the next days exist, and whether old days have been dropped."""
     ((last, ahead),) = yield Query(LAST_DAY)
     days = yield from past_days(sizes=True)
@@ -160,7 +160,7 @@ def _history() -> Steps[list[Check]]:
     return checks
 
 
-def _replication() -> Steps[list[Check]]:
+def _replication() -> Queries[list[Check]]:
     """Checks publications, and that commits wait for a synchronous standby if there is one.
 
     Logical replication does not create tables, so a subscriber stops at the first run of a day whose table it lacks.
@@ -194,7 +194,7 @@ def _replication() -> Steps[list[Check]]:
     return checks
 
 
-def _bloat() -> Steps[list[Check]]:
+def _bloat() -> Queries[list[Check]]:
     """Dead rows in the tables that change constantly, and the old snapshots that keep them."""
     tables: list[Row] = [row for (row,) in (yield Query(TABLES, [list(HOT)]))]
     old: list[Row] = [row for (row,) in (yield Query(HOLDERS, [OLD_SECONDS, OLD_TRANSACTIONS]))]
@@ -231,7 +231,7 @@ def id_check(name: str, age: int, freeze_at: int) -> Check:
     return Check(name, "failed" if beyond > 0.5 else "warning" if beyond > 0.1 else "ok", text, remedy, figures)
 
 
-def _numbers(seen: int, *, renumber: bool) -> Steps[Check]:
+def _numbers(seen: int, *, renumber: bool) -> Queries[Check]:
     """Checks whether the store repeats numbers, as after a restore from a backup. `renumber` repairs that."""
     ((last, known),) = yield Query(NUMBERS)
     highest = max(known, seen)

@@ -11,7 +11,7 @@ from rota.sched.store.postgres.fragments.columns import CANCELLED_FOR, JOB_TO_RU
 from rota.sched.store.postgres.fragments.conditions import LAST_ACTIVE
 from rota.sched.store.postgres.json_order import row_in_order
 from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 from rota.sched.store.views import COLUMNS, Filter, Row, RowKind
 
 
@@ -119,7 +119,7 @@ def _pause_of_job(column: str) -> str:
     return f"case when not x.paused then null when {has_row} then {pauses.of_job('x', column)} else {of_run} end"
 
 
-def read(columns: Mapping[str, str], rest: str, params: Mapping[str, Any] | None = None) -> Steps[list[Row]]:
+def read(columns: Mapping[str, str], rest: str, params: Mapping[str, Any] | None = None) -> Queries[list[Row]]:
     rows = yield Query(f"select {', '.join(columns.values())} from {rest}", params)
     found = [dict(zip(columns, row, strict=True)) for row in rows]
     for row in found if "json_order" in columns else ():

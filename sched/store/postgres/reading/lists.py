@@ -16,7 +16,7 @@ from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.late_lists import late_now
 from rota.sched.store.common.limits import limits_in_use
-from rota.sched.store.common.limits.find_turns import held_queues
+from rota.sched.store.common.limits.next_starts import held_queues
 from rota.sched.store.common.order import blocked_lines, stuck_lines
 from rota.sched.store.lane_store import share
 from rota.sched.store.postgres import pauses
@@ -42,8 +42,8 @@ from rota.sched.store.postgres.reading.search import step
 from rota.sched.store.postgres.reading.timeline import AFTER, timeline
 from rota.sched.store.postgres.runs.earlier import REACHED
 from rota.sched.store.postgres.upkeep.overdue import STATUS
-from rota.sched.store.status import StatusView, member_state, summary
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.status import StatusView, node_state, summary
+from rota.sched.store.transaction import Queries, Query, transaction
 from rota.sched.store.views import Filter, Page, Row, RowKind
 lazy from rota.sched.store.postgres.base import Base
 
@@ -68,14 +68,14 @@ select count(*)::int from (
   select distinct job_id from (select job_id from {pauses.PAUSED_RUNS} where p.kind = 'run' limit {COUNTED + 1}) x) run
 where {HAS_NO_JOB}
 """
-_MEMBER = {
+_NODE = {
     **{name: f"m.{name}" for name in ("id", "kind", "host", "pid", "version", "state", "lease_s", "stats")},
     "started_at": tick("m.started_at"),
     "beat_s": "round(extract(epoch from clock_timestamp() - m.beat_at)::numeric, 3)::float8",
 }
-# This includes members that ended today or in the last hour, because the status adds their counts of runs to its totals
+# This includes nodes that ended today or in the last hour, because the status adds their counts of runs to its totals
 # for the day and the hour.
-MEMBERS = """rota.member m
+NODES = """rota.member m
 where m.state = 'live' or m.ended_at >= least(clock_timestamp() - interval '1 hour',
   date_trunc('day', clock_timestamp() at time zone 'utc') at time zone 'utc')
 order by m.id"""
@@ -182,7 +182,7 @@ select to_regclass(%(table)s) is not null,
 
 
 @transaction()
-def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
+def find(store: Base, kind: RowKind, which: Filter) -> Queries[Page]:
     if kind == "day":
         return Page((yield from past_days(sizes=True)))
     if which.job is not None:
@@ -199,27 +199,27 @@ def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
 
 
 @transaction()
-def trends(part: str, seconds: float) -> Steps[tuple[str, list[Mapping[str, Any]]]]:
+def trends(part: str, seconds: float) -> Queries[tuple[str, list[Mapping[str, Any]]]]:
     ((now, *_),) = yield Query(NOW)
     unwanted = [each for each in ("handlers", "delays") if each != part]
     rows = yield Query(TRENDS, {"unwanted": array(unwanted), "seconds": seconds})
     return now, [found for (found,) in rows if found]
 
 
-@transaction(pinned=True)
-def status(store: Base) -> Steps[StatusView]:
+@transaction(use_indexes=True)
+def status(store: Base) -> Queries[StatusView]:
     """The status.
 
     Reads jobs and runs only from their low watermarks on, and so skips deleted rows that an old snapshot keeps.
     """
     ((now, keep, broker, read_only),) = yield Query(NOW)
-    members = yield from read(_MEMBER, MEMBERS)
-    for each in members:
-        each["state"] = member_state(each["state"], each["beat_s"], each["lease_s"])
-    live = {each["id"]: each["stats"] for each in members if each["state"] == "live"}
-    schedulers = [each["id"] for each in members if each["state"] == "live" and each["kind"] == "scheduler"]
-    owners = {part: member for member in schedulers for part in share(member, schedulers)}
-    for each in members:
+    nodes = yield from read(_NODE, NODES)
+    for each in nodes:
+        each["state"] = node_state(each["state"], each["beat_s"], each["lease_s"])
+    live = {each["id"]: each["stats"] for each in nodes if each["state"] == "live"}
+    schedulers = [each["id"] for each in nodes if each["state"] == "live" and each["kind"] == "scheduler"]
+    owners = {part: node for node in schedulers for part in share(node, schedulers)}
+    for each in nodes:
         each["partitions"] = sum(owner == each["id"] for owner in owners.values())
     alive = [_Runs(*row) for row in (yield Query(STATUS_RUNS))]
     running = {each.queue: each for each in alive if each.state == "running"}
@@ -234,7 +234,7 @@ def status(store: Base) -> Steps[StatusView]:
         runs["sleeping"] += max(0, (yield from _estimate("run")) - runs.total())
     queues = yield from read(_QUEUE, QUEUES, {"counted": COUNTED_DEAD})
     deaths = [death for queue in queues if (death := queue.pop("last_death"))]
-    walk = _Walk(owners, {member: stats.get("seen", {}) for member, stats in live.items()})
+    walk = _Walk(owners, {node: stats.get("seen", {}) for node, stats in live.items()})
     oldest: dict[str, float] = dict((yield Query(STATUS_OLDEST, walk.lanes([queue["name"] for queue in queues]))))
     due = yield from _due_jobs(walk, list(oldest))
     held_in = yield from _held_runs([queue["name"] for queue in queues], held.n)
@@ -253,7 +253,7 @@ def status(store: Base) -> Steps[StatusView]:
     clashes = yield from store.clashes_now()
     return summary(
         now=now,
-        members=members,
+        nodes=nodes,
         partitions={"owned": len(owners), "unowned": PARTITIONS - len(owners)},
         jobs={**jobs, "estimated": bool(estimated)},
         runs=dict(runs),
@@ -288,13 +288,13 @@ def status(store: Base) -> Steps[StatusView]:
     )
 
 
-def past_days(*, sizes: bool = False) -> Steps[list[Row]]:
+def past_days(*, sizes: bool = False) -> Queries[list[Row]]:
     """The days of history up to today. Reading their sizes locks each table for a moment."""
     size = {"bytes": "pg_total_relation_size(oid)"} if sizes else {}
     return (yield from read({**_DAY, **size}, DAYS))
 
 
-def rows(kind: RowKind, which: Filter) -> Steps[list[Row]]:
+def rows(kind: RowKind, which: Filter) -> Queries[list[Row]]:
     of = LISTS[kind]._replace(table=table_of(kind, which))
     if kind == "job" and which.order_key is not None:
         of = of._replace(table=LINE.format(of.table), order="position")
@@ -307,7 +307,7 @@ def rows(kind: RowKind, which: Filter) -> Steps[list[Row]]:
     return (yield from read(columns_of(kind, whole=which.whole), f"({rows}) x order by {of.order}", values_of(which)))
 
 
-def _next_page(kind: RowKind, which: Filter) -> Steps[Page]:
+def _next_page(kind: RowKind, which: Filter) -> Queries[Page]:
     """The page that follows `which.after`. The latest job comes first, so new jobs do not keep a list from ending."""
     of, marks = LISTS[kind], {f"after_{n}": mark for n, mark in enumerate((which.after or "").split())}
     tests, order = tests_of(of, which), ", ".join(f"x.{name} desc" for name in of.paged)
@@ -318,14 +318,14 @@ def _next_page(kind: RowKind, which: Filter) -> Steps[Page]:
     return Page(rows, " ".join(rows[-1][name] for name in of.paged) if len(rows) == which.page else None)
 
 
-def _timeline(which: Filter) -> Steps[list[Row]]:
+def _timeline(which: Filter) -> Queries[list[Row]]:
     job, _, at = (which.after or "").partition("@")
     page = timeline([*conditions(which, "scheduled_for"), *[AFTER] * bool(job)])
     values = values_of(which) | {"after_job": job, "after_tick": at}
     return (yield from read(columns_of("timeline"), f"({page}) x order by x.scheduled_for desc, x.job_id desc", values))
 
 
-def _page(day: str, after: str) -> Steps[Page]:
+def _page(day: str, after: str) -> Queries[Page]:
     """A page of a day's table. The rows come in storage order, from the block `after` on."""
     table = f"rota.history_{date.fromisoformat(day):%Y%m%d}"
     ((there, blocks),) = yield Query(EXTENT, {"table": table})
@@ -343,19 +343,19 @@ class _Total(NamedTuple):
     estimated: bool
 
 
-def _count(table: str, where: str = "true") -> Steps[_Total]:
+def _count(table: str, where: str = "true") -> Queries[_Total]:
     ((n,),) = yield Query(f"select count(*)::int from (select from rota.{table} where {where} limit {COUNTED + 1}) x")
     return (yield from _total(table, n, where))
 
 
-def _total(table: str, n: int, where: str = "true") -> Steps[_Total]:
+def _total(table: str, n: int, where: str = "true") -> Queries[_Total]:
     """The number of rows, or the planner's estimate if there are more than COUNTED."""
     if n <= COUNTED:
         return _Total(n, estimated=False)
     return _Total(max(n, (yield from _estimate(table, where))), estimated=True)
 
 
-def _estimate(table: str, where: str = "true") -> Steps[int]:
+def _estimate(table: str, where: str = "true") -> Queries[int]:
     """The planner's estimate of the number of rows."""
     if where != "true":
         ((plan,),) = yield Query(f"explain (format json) select from rota.{table} where {where}")
@@ -364,7 +364,7 @@ def _estimate(table: str, where: str = "true") -> Steps[int]:
     return int(estimate)
 
 
-def _due_jobs(walk: _Walk, queues: Sequence[str]) -> Steps[dict[str, _Total]]:
+def _due_jobs(walk: _Walk, queues: Sequence[str]) -> Queries[dict[str, _Total]]:
     """The numbers of due jobs in these queues."""
     found, most = {}, _most(queues)
     for queue in queues:
@@ -372,7 +372,7 @@ def _due_jobs(walk: _Walk, queues: Sequence[str]) -> Steps[dict[str, _Total]]:
     return found
 
 
-def _held_runs(queues: Sequence[str], total: int) -> Steps[dict[str, _Total]]:
+def _held_runs(queues: Sequence[str], total: int) -> Queries[dict[str, _Total]]:
     """The numbers of held runs in these queues. Queues with too many to count share the rest of the `total`."""
     most, counted, many = _most(queues), Counter[str](), set()
     for queue, n, stopped in (yield Query(STATUS_HELD, {"queues": quoted(queues), "each": most + 1})) if total else ():
@@ -387,7 +387,9 @@ def _most(queues: Sequence[str]) -> int:
     return min(COUNTED, max(COUNTED // 10, 5 * COUNTED // max(1, len(queues))))
 
 
-def _count_jobs(walk: _Walk, queues: Sequence[str], due: Collection[_Total]) -> Steps[tuple[dict[str, int], list[str]]]:
+def _count_jobs(
+    walk: _Walk, queues: Sequence[str], due: Collection[_Total]
+) -> Queries[tuple[dict[str, int], list[str]]]:
     """The numbers of scheduled, paused and due jobs, and the names of the estimated ones."""
     paused, waiting = (
         (yield from _count("job", "paused")),
@@ -403,7 +405,7 @@ def _count_jobs(walk: _Walk, queues: Sequence[str], due: Collection[_Total]) -> 
     return {name: total.n for name, total in totals.items()}, estimated
 
 
-def _in_lanes(count: str, walk: _Walk, queues: Sequence[str], most: int) -> Steps[_Total]:
+def _in_lanes(count: str, walk: _Walk, queues: Sequence[str], most: int) -> Queries[_Total]:
     """The result of a statement that counts jobs by lane, or an estimate if there are more than `most`."""
     ((n,),) = yield Query(count, {**walk.lanes(queues), "each": most + 1})
     if n > most:  # extrapolate from partition 1: ids spread evenly, and it has no schedules

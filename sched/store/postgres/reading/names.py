@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from rota.sched.model.job import KEY_SECONDS
 from rota.sched.store.postgres.reading.walks import tenants_in
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 from rota.sched.store.views import RowKind
 
 READ = 5_000
@@ -30,14 +30,14 @@ where tenant is not null order by tenant
 """The tenants of some schedules. The index of tenants has all jobs, so it would read a tenant's other jobs, too."""
 
 
-@transaction(reads=True, pinned=True)
-def tenants(kind: RowKind, most: int) -> Steps[list[str]]:
+@transaction(reads=True, use_indexes=True)
+def tenants(kind: RowKind, most: int) -> Queries[list[str]]:
     table = {"run": "rota.run", "dead": "rota.dead", "history": "rota.history"}.get(kind, "rota.job")
     found = _OF_SCHEDULES if kind == "schedule" else tenants_in(table)
     return [tenant for (tenant,) in (yield Query(f"{found} limit %s", [most]))]
 
 
-def keys_of(ids: Sequence[str]) -> Steps[dict[str, str]]:
+def keys_of(ids: Sequence[str]) -> Queries[dict[str, str]]:
     spans: list[list[float]] = []
     for at in sorted(int(each[:13].replace("-", ""), 16) / 1000 + KEY_SECONDS for each in ids):
         if spans and at - BEFORE <= spans[-1][1]:

@@ -16,7 +16,7 @@ from rota.sched.store.common.search import cursor, read_cursor, result
 from rota.sched.store.postgres.fragments.columns import tick
 from rota.sched.store.postgres.reading.list_tables import LISTS, columns_of, read, tests_of, values_of
 from rota.sched.store.postgres.reading.walks import Route, Walk, route
-from rota.sched.store.transaction import Query, Steps, first_value
+from rota.sched.store.transaction import Queries, Query, first_value
 from rota.sched.store.views import RECENT, Filter, Page, Row, RowKind, causes
 
 _PLANS = """select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', %(bitmap)s, true),
@@ -60,7 +60,7 @@ class _Stretch:
             f"{keys[0]} {side}= {marks[0]} and {whole}" if len(key) > 1 else whole
         )  # an index may have only the first
 
-    def narrow(self, start: datetime, needed: int) -> Steps[None]:
+    def narrow(self, start: datetime, needed: int) -> Queries[None]:
         """Ends the stretch at a time up to which it has more than `needed` rows, but not many more.
 
         start: a guess of the time of its first row.
@@ -70,7 +70,7 @@ class _Stretch:
         def up_to(seconds: float) -> str:
             return self.compared("edge", [start + sign * timedelta(seconds=seconds)], beyond=False)
 
-        def sample(*tests: str) -> Steps[list[Any]]:
+        def sample(*tests: str) -> Queries[list[Any]]:
             """Of any `most` rows: the seconds from `start` to the first, to the first that is not needed, and to the last."""
             rows = f"select {self.walk.keys[0]} as t from {self.rows(*tests)} limit {most}"
             times = f"select array_agg(t order by t {'desc' if self.walk.descending else ''}) as a from ({rows}) x"
@@ -97,7 +97,7 @@ class _Stretch:
                 first, long, last = found
         self.within.append(up_to(long + _FINEST / 2))
 
-    def end_after(self, rows: int) -> Steps[Page]:
+    def end_after(self, rows: int) -> Queries[Page]:
         """Ends the stretch after so many rows. The result has no `after` if the walk has no more."""
         keys = f"select {', '.join(f'{key} as k{n}' for n, key in enumerate(self.walk.keys))} from {self.rows()}"
         parts = ", ".join(tick(f"k{n}") if form == "t" else f"k{n}::text" for n, form in enumerate(self.walk.forms))
@@ -111,7 +111,7 @@ class _Stretch:
         return Page([], cursor(self.walk.name, key), since=reached, searched=rows)
 
 
-def step(kind: RowKind, which: Filter) -> Steps[Page]:
+def step(kind: RowKind, which: Filter) -> Queries[Page]:
     """Lists or counts the matches among the next rows. For the kind `cause`, it groups dead runs."""
     of_rows: RowKind = "dead" if kind == "cause" else kind
     now = yield from _prepare("index")
@@ -147,13 +147,13 @@ def step(kind: RowKind, which: Filter) -> Steps[Page]:
     return stop._replace(matches=counted) if which.count else result(found, which.limit, stop)
 
 
-def _prepare(scans: str) -> Steps[datetime]:
+def _prepare(scans: str) -> Queries[datetime]:
     """Sets the planner's options for the rest of the transaction, and returns the time."""
     now: datetime = (yield Query(_PLANS, {"bitmap": str(scans != "index"), "index": str(scans != "bitmap")}))[0][-1]
     return now
 
 
-def _chosen(ways: Route, which: Filter, values: dict[str, Any]) -> Steps[tuple[list[Walk], list[str]]]:
+def _chosen(ways: Route, which: Filter, values: dict[str, Any]) -> Queries[tuple[list[Walk], list[str]]]:
     """The walks that are left, and the sort key behind which the first of them goes on."""
     if which.after is not None:
         name, key = read_cursor(which.after, {walk.name: walk.forms for walk in (*ways.walks, *ways.if_few)})
@@ -168,7 +168,7 @@ def _chosen(ways: Route, which: Filter, values: dict[str, Any]) -> Steps[tuple[l
 
 def _matches(
     kind: RowKind, which: Filter, stretch: _Stretch, tests: str, limit: int | None
-) -> Steps[list[tuple[str, Row]]]:
+) -> Queries[list[tuple[str, Row]]]:
     """The first rows that pass the tests, each with its cursor. Formatting takes longer than finding, so only these are formatted."""
     rows = f"select * from {stretch.rows(tests)} order by {stretch.order} limit {limit or 'all'}"
     numbered = f"(select *, row_number() over (order by {stretch.order}) as nth, array[{', '.join(stretch.key())}] as sort_key from ({rows}) x) x"
@@ -178,7 +178,7 @@ def _matches(
     return [(cursor(stretch.walk.name, row.pop("key")), row) for row in found]
 
 
-def _causes(stretch: _Stretch, tests: str) -> Steps[list[Row]]:
+def _causes(stretch: _Stretch, tests: str) -> Queries[list[Row]]:
     deaths = yield Query(f"select queue, handler, reason, died_at from {stretch.rows(tests)}", stretch.values)
     return [
         each | {name: rfc3339(each[name]) for name in ("first_at", "last_at")} for each in causes(deaths, exact=True)

@@ -2,7 +2,7 @@
 
 from rota.sched.base.durations import count_text
 from rota.sched.store.common.doctor import read_only_check
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 from rota.sched.store.views import Check
 
 _LIVE = "from rota.member where state = 'live' and beat_at > clock_timestamp() - make_interval(secs => lease_s)"
@@ -14,7 +14,7 @@ _OF_ROLE = ("user", "database user", "client")
 """The sources of a setting that other roles do not share."""
 
 USUAL_NEED = 8
-"""The connections that are assumed for a scheduler or worker (a *member*) that has not reported how many it needs."""
+"""The connections that are assumed for a scheduler or worker (a *node*) that has not reported how many it needs."""
 _NEED = f"select count(*), coalesce(sum(coalesce((stats ->> 'connections')::int, {USUAL_NEED})), 0) {_LIVE}"
 
 # Each limit on connections, with the number of connections that count towards it: in total, and those of schedulers and
@@ -39,7 +39,7 @@ from limits l left join open o on coalesce(o.datname = l.datname, o.usename = l.
 """
 
 
-def unwritable(store: str) -> Steps[Check | None]:
+def unwritable(store: str) -> Queries[Check | None]:
     """The check of a store that accepts no writes. `store` describes it."""
     ((standby, read_only, source, database, role, working),) = yield Query(_READ_ONLY)
     if standby:
@@ -51,7 +51,7 @@ def unwritable(store: str) -> Steps[Check | None]:
     text = f"{store}, is read-only, because default_transaction_read_only is on"
     if source in _OF_ROLE:
         remedy = f"for schedulers, workers and submits, use another role, or run `alter role {role} reset default_transaction_read_only`"
-        if working:  # members are live, so only the doctor's own role is read-only
+        if working:  # nodes are live, so only the doctor's own role is read-only
             return Check("store", "warning", f"{text} for this role", remedy)
         return read_only_check(f"{text} for this role", remedy)
     where = f"database {database}" if source == "database" else "system"
@@ -61,10 +61,10 @@ def unwritable(store: str) -> Steps[Check | None]:
     )
 
 
-def connection_check(*, pooled: bool) -> Steps[Check]:
-    """Compares the connections that the live members need under load with the tightest limit on connections."""
-    ((members, need),) = yield Query(_NEED)
-    text = f"{count_text(members, 'live process needs', 'live processes need')} up to {need} under load"
+def connection_check(*, pooled: bool) -> Queries[Check]:
+    """Compares the connections that the live nodes need under load with the tightest limit on connections."""
+    ((nodes, need),) = yield Query(_NEED)
+    text = f"{count_text(nodes, 'live process needs', 'live processes need')} up to {need} under load"
     if pooled:
         return Check("connections", "ok", f"{text}; a pooler shares the server's connections among them")
     name, limit, used, own = min((yield Query(_LIMITS)), key=lambda row: row[1] - (row[2] - row[3]))

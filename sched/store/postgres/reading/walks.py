@@ -15,7 +15,7 @@ from rota.sched.store.postgres.reading.list_tables import (
     WITH_PAUSED_RUNS,
     table_of,
 )
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 from rota.sched.store.views import Filter, RowKind
 
 
@@ -103,7 +103,7 @@ _SCHEDULES_QUEUES = _distinct("queue", f"rota.job where schedule is not null and
 _DEAD_QUEUES = _distinct("queue", "rota.dead where true")
 
 
-def route(kind: RowKind, which: Filter, values: dict[str, Any]) -> Steps[Route]:
+def route(kind: RowKind, which: Filter, values: dict[str, Any]) -> Queries[Route]:
     """The ways to search a list. It adds their parameters to `values`."""
     base = "job" if kind == "schedule" else kind
     table, people = table_of(kind, which), _FOR_PEOPLE[base]
@@ -134,7 +134,7 @@ def _either(table: str, conditions: Sequence[str]) -> str:
 # Each of these functions returns the walk for a short list, and then those for a long one.
 
 
-def _of_runs(kind: RowKind, which: Filter, _: dict[str, Any]) -> Steps[list[Walk]]:
+def _of_runs(kind: RowKind, which: Filter, _: dict[str, Any]) -> Queries[list[Walk]]:
     """No index has all live runs by time, so a long list has the latest job first."""
     yield from ()
     whole, by_id = (
@@ -148,7 +148,7 @@ def _of_runs(kind: RowKind, which: Filter, _: dict[str, Any]) -> Steps[list[Walk
     return [walk._replace(table=table, covers=("state",)) for walk, table in tables.items()]
 
 
-def _of_ended(kind: RowKind, which: Filter, values: dict[str, Any]) -> Steps[list[Walk]]:
+def _of_ended(kind: RowKind, which: Filter, values: dict[str, Any]) -> Queries[list[Walk]]:
     of = LISTS[kind]
     tests = {"since": f"{of.at} >= %(since)s", "until": f"{of.at} <= %(until)s"}
     tests = {name: test for name, test in tests.items() if getattr(which, name)}
@@ -162,7 +162,7 @@ def _of_ended(kind: RowKind, which: Filter, values: dict[str, Any]) -> Steps[lis
     return [whole, whole._replace(name="time", by_window=True)]
 
 
-def _of_jobs(kind: RowKind, which: Filter, values: dict[str, Any]) -> Steps[list[Walk]]:
+def _of_jobs(kind: RowKind, which: Filter, values: dict[str, Any]) -> Queries[list[Walk]]:
     """A long list has the jobs that wait only for their time first. The paused and waiting ones have no index by time."""
     values |= {"queues": quoted((yield from _queues_of_jobs(kind, which))), "parts": array(range(PARTITIONS))}
     state = JOB_STATES.get(which.state or "", "true")
@@ -188,7 +188,7 @@ def _of_jobs(kind: RowKind, which: Filter, values: dict[str, Any]) -> Steps[list
     return [whole._replace(table=with_runs(_either("rota.job", [*timed, *others]))), by_time, by_id]
 
 
-def _queues_of_jobs(kind: RowKind, which: Filter) -> Steps[set[str]]:
+def _queues_of_jobs(kind: RowKind, which: Filter) -> Queries[set[str]]:
     """The queues whose jobs match the filter if they wait only for their time."""
     if which.queue:
         queues = {which.queue}

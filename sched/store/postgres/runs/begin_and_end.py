@@ -24,7 +24,7 @@ from rota.sched.model.ways import CHECKED_AGAIN
 from rota.sched.store.common.needs.graph import cancel_children
 from rota.sched.store.postgres.ends import to_dead, to_history
 from rota.sched.store.postgres.fragments.arrays import array, quoted, quoted_or_null, sparse, text_array
-from rota.sched.store.postgres.fragments.clauses import DURABLE, LIVE_MEMBER
+from rota.sched.store.postgres.fragments.clauses import DURABLE, LIVE_NODE
 from rota.sched.store.postgres.fragments.columns import (
     DEATH,
     EXPIRED,
@@ -43,7 +43,7 @@ from rota.sched.store.postgres.json_order import job_texts_in_order, order_of, t
 from rota.sched.store.postgres.limits.held import IS_NOTED, IS_PAUSED, hold_paused
 from rota.sched.store.postgres.limits.rates import NUMBERS, count_starts
 from rota.sched.store.postgres.steps.steps import KEEP_STEP, fall_asleep
-from rota.sched.store.transaction import Query, Steps, Transaction, transaction
+from rota.sched.store.transaction import Queries, Query, Transaction, transaction
 lazy from rota.sched.store.postgres.base import Base
 
 _KEY = f"r.job_id::text, {tick('r.scheduled_for')}"
@@ -99,7 +99,7 @@ _LARGE = f"(not %(few)s and {is_large('r.args')})"
 # - runs with large arguments, unless the batch is small (`few`);
 # - runs with a rate or hours, unless their starts were already checked and recorded (`counted`).
 BEGIN = f"""
-with {LIVE_MEMBER},
+with {LIVE_NODE},
 took as (
   update rota.run r set state = 'running', owner = me.id, fence = nextval('rota.number'), attempt = r.attempt + 1,
     begun_at = clock_timestamp(), retry_at = null, ready_at = null, unknown_since = null
@@ -275,32 +275,32 @@ _STATEMENTS = {
     "checkpoint": KEEP,
     "step": KEEP_STEP,
     "progress": REPORT,
-    "pardon": UNDO_LOSS,
+    "undo_loss": UNDO_LOSS,
 }
 """The statement for each kind of end.
 
-A `pardon` says that a worker which was declared dead had not crashed, so its loss does not count against the run.
+An `undo_loss` says that a worker which was declared dead had not crashed, so its loss does not count against the run.
 """
 
 OWNED = f"""
 select {_KEY}, r.fence, r.attempt, r.cancel_requested
 from rota.run r, unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick)
-where {SAME_RUN} and r.owner = %(member)s and r.state = 'running'
+where {SAME_RUN} and r.owner = %(node)s and r.state = 'running'
 """
 
 
-@transaction(pinned=True, generic=True, single=True)
+@transaction(use_indexes=True, generic=True, single=True)
 def begin(  # noqa: PLR0913 - as the protocol says
     store: Base,
-    member: int,
+    node: int,
     refs: Sequence[tuple[RunKey, int]],
     handlers: Collection[str] | None = None,
     unknown_after: float = 3600.0,
     *,
     suspects: bool = True,
-) -> Steps[Begins]:
+) -> Queries[Begins]:
     refs = sorted(refs)
-    params = {"member": member, "handlers": None if handlers is None else quoted(handlers), "suspects": suspects}
+    params = {"node": node, "handlers": None if handlers is None else quoted(handlers), "suspects": suspects}
     params["few"] = len(refs) <= FEW
     begun = yield from _begin(refs, params, counted=False)
     if len(begun) == len(refs):
@@ -326,7 +326,7 @@ def begin(  # noqa: PLR0913 - as the protocol says
     return begins._replace(refused={**begins.refused, **early})
 
 
-def _begin(refs: Sequence[tuple[RunKey, int]], params: dict[str, Any], *, counted: bool) -> Steps[list[Begun]]:
+def _begin(refs: Sequence[tuple[RunKey, int]], params: dict[str, Any], *, counted: bool) -> Queries[list[Begun]]:
     rows = yield Query(BEGIN, {**params, **_refs(refs), "counted": counted})
     if not rows:
         raise Superseded(f"worker {params['member']} was declared dead and cannot begin runs")
@@ -353,10 +353,10 @@ def settle(store: Base, ends: Sequence[End]) -> Transaction[dict[RunKey, Standin
     Uses a transaction block only if a run goes to sleep or is cancelled, because that takes several statements under one lock.
     """
     single = not any(end.sleeps or end.kind == "cancelled" for end in ends)
-    return Transaction("settle", partial(_settle_any, store, ends), pinned=True, generic=True, single=single)
+    return Transaction("settle", partial(_settle_any, store, ends), use_indexes=True, generic=True, single=single)
 
 
-def _settle_any(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
+def _settle_any(store: Base, ends: Sequence[End]) -> Queries[dict[RunKey, Standing]]:
     if len(ends) == 1 and (end := ends[0]).waits and end.kind == "succeeded" and end.error is None:
         rows = yield Query(COMPLETE, (*end.key, end.fence, end.result, order_of(end.result)))
         yield from _notify(rows)
@@ -368,19 +368,19 @@ def _settle_any(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing
     return refused
 
 
-def holds(key: RunKey, fence: int) -> Steps[bool]:
+def holds(key: RunKey, fence: int) -> Queries[bool]:
     return bool((yield Query(HOLDS, (*key, fence))))
 
 
-@transaction(pinned=True, generic=True, single=True, again=True)
+@transaction(use_indexes=True, generic=True, single=True, again=True)
 def compare(
-    member: int,
+    node: int,
     executing: Collection[tuple[RunKey, int]],
     doubtful: Collection[RunKey] = (),
     progress: Sequence[End] = (),
-) -> Steps[set[tuple[RunKey, int]]]:
+) -> Queries[set[tuple[RunKey, int]]]:
     keys = sorted({*doubtful, *(key for key, _ in executing)})
-    rows = yield Query(OWNED, {"member": member, **_keys(keys)})
+    rows = yield Query(OWNED, {"node": node, **_keys(keys)})
     owned = {(RunKey(job_id, at), fence): rest for job_id, at, fence, *rest in rows}
     yield from _settle([*(unknown_to_worker(*run, *owned[run]) for run in owned if run not in executing), *progress])
     return {run for run, (_, cancel) in owned.items() if cancel and run in executing}
@@ -388,7 +388,7 @@ def compare(
 
 def _refuse(
     begun: list[Begun], refs: list[tuple[RunKey, int]], handlers: Collection[str] | None, unknown_after: float
-) -> Steps[Begins]:
+) -> Queries[Begins]:
     """Finds the current state of runs that did not begin, and ends those that never will."""
     refused, late = yield from _standings([key for key, _ in refs])
     expired = (yield Query(EXPIRE, _keys(late))) if late else []
@@ -437,7 +437,7 @@ def _is_unknown(run: Standing, handlers: Collection[str]) -> bool:
     return is_idle(run.state) and run.handler not in handlers
 
 
-def _settle(ends: Iterable[End], dropped: list[RunKey] | None = None) -> Steps[dict[RunKey, Standing]]:
+def _settle(ends: Iterable[End], dropped: list[RunKey] | None = None) -> Queries[dict[RunKey, Standing]]:
     """dropped: receives the runs that have ended instead of going on, because they were cancelled or replaced meanwhile."""
     dropped = [] if dropped is None else dropped
     batches: defaultdict[str, list[End]] = defaultdict(list)
@@ -463,7 +463,7 @@ def _settle(ends: Iterable[End], dropped: list[RunKey] | None = None) -> Steps[d
     return {key: run._replace(locked=_could_end(run, missing[key])) for key, run in refused.items()}
 
 
-def _notify(rows: Iterable[tuple[int, str | None]]) -> Steps[None]:
+def _notify(rows: Iterable[tuple[int, str | None]]) -> Queries[None]:
     """Notifies the schedulers if runs with limits have given up their slots."""
     limits = "".join(each or "" for _, each in rows)
     if JOB in limits:  # a schedule may be waiting for the end of this run
@@ -472,7 +472,7 @@ def _notify(rows: Iterable[tuple[int, str | None]]) -> Steps[None]:
         yield Query(f"notify {WAKE_CHANNEL}, '{SLOT_NOTE}'")
 
 
-def _standings(keys: list[RunKey]) -> Steps[tuple[dict[RunKey, Standing], list[RunKey]]]:
+def _standings(keys: list[RunKey]) -> Queries[tuple[dict[RunKey, Standing], list[RunKey]]]:
     """The current state of runs, and the runs that are too late to begin."""
     rows = yield Query(STANDINGS, _keys(keys))
     found = {RunKey(job_id, at): Standing(*run) for job_id, at, *run, _ in rows}

@@ -22,7 +22,7 @@ from rota.sched.model.attempts import Dispatch
 from rota.sched.model.urgent import Rooms
 from rota.sched.store.lane_store import START, Hint, Most, Poll, Taken, Walk
 from rota.sched.store.postgres.fragments.arrays import array, quoted
-from rota.sched.store.postgres.fragments.clauses import LIVE_MEMBER
+from rota.sched.store.postgres.fragments.clauses import LIVE_NODE
 from rota.sched.store.postgres.fragments.columns import JOB_TO_RUN, tick
 from rota.sched.store.postgres.fragments.conditions import HELD, PENDING, SAME_JOB, SAME_RUN, is_urgent
 from rota.sched.store.postgres.fragments.gates import alone, gates, job_gate, kinds, tenant_limit
@@ -31,7 +31,7 @@ from rota.sched.store.postgres.jobs.order import GIVE_TURNS
 from rota.sched.store.postgres.limits.limits import RENEWAL
 from rota.sched.store.postgres.notifications import hint_kind
 from rota.sched.store.postgres.runs.urgent import DUE_JOB, LANES, READY_RUN, lane_arrays
-from rota.sched.store.transaction import Query, Rows, Steps
+from rota.sched.store.transaction import Queries, Query, Rows
 
 DISPATCH = f"dispatch, job_id::text, {tick('scheduled_for')}, queue, left(handler, 100), left(tenant, 100)"
 
@@ -56,7 +56,7 @@ Without this bound, Postgres checks every entry of an index page in each lane, a
 """
 
 POLL = f"""
-with me as materialized (select id from rota.member where id = %(member)s and state = 'live'),
+with me as materialized (select id from rota.member where id = %(node)s and state = 'live'),
 head as materialized (
   select lane.part, lane.queue, j.at as due, r.at as ready
   from unnest(%(parts)s::smallint[], %(queues)s::text[], %(lows)s::timestamptz[], %(ready_lows)s::timestamptz[])
@@ -139,7 +139,7 @@ def claim_text(*, limits: bool, urgent: bool = False) -> str:
     lanes, most = (LANES, "lane.room") if urgent else (f"{_LANES} lane(part, queue, low)", "%(per_lane)s")
     its_gates = gates("gone", "id", "false", batch=True) if limits else job_gate("gone", "id", "false")
     return f"""
-with {LIVE_MEMBER},
+with {LIVE_NODE},
 due as materialized (
   select d.id, d.size, sum(d.size) over (rows unbounded preceding) as total
   from me cross join {lanes} cross join lateral (
@@ -159,7 +159,7 @@ live as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, {JOB_TO_RUN},
     due_at, claimed_at, expires_at, limits, waits_for)
   select id, scheduled_for, part, case when limits is null or room then 'waiting' else 'held' end,
-    case when limits is null or room then nextval('rota.number') end, %(member)s, {JOB_TO_RUN},
+    case when limits is null or room then nextval('rota.number') end, %(node)s, {JOB_TO_RUN},
     next_run_at, now(), {expires("next_run_at")}, limits, case when limits is not null and not room then 'limit' end
   from (select *, {its_gates} as limits, {_HAS_ROOM if limits else "false"} as room from gone order by next_run_at, id offset 0) x
   on conflict do nothing
@@ -175,7 +175,7 @@ from me left join live on true
 # late. After a sleep, a run's claim counts from the end of its wait.
 def _ready(lanes: str, where: str, most: str) -> str:
     return f"""
-with {LIVE_MEMBER},
+with {LIVE_NODE},
 ready as materialized (
   select r.* from me cross join {lanes} cross join lateral (
     select job_id as id, scheduled_for as tick, ready_at, queue, handler, tenant, args, predecessor from rota.run r
@@ -189,7 +189,7 @@ turn as materialized (
 ),
 given as (
   update rota.run r set state = case when x.limits is null then 'waiting' else 'held' end,
-    dispatch = case when x.limits is null then nextval('rota.number') end, scheduler = %(member)s, fence = null,
+    dispatch = case when x.limits is null then nextval('rota.number') end, scheduler = %(node)s, fence = null,
     owner = null, retry_at = null, ready_at = null, waits_for = case when x.limits is not null then 'limit' end,
     dispatched_at = clock_timestamp(), limits = x.limits, given_turn_at = null,
     claimed_at = greatest(case when r.state = 'sleeping' then r.ready_at else r.claimed_at end, case when r.attempt = 0 then now() - interval '1 min' end)
@@ -207,24 +207,24 @@ READY = _ready(
 URGENT_READY = _ready(LANES, READY_RUN, "lane.room")
 
 
-def give_turns(parts: Sequence[int], closed: Collection[str]) -> Steps[list[Hint]]:
+def give_turns(parts: Sequence[int], closed: Collection[str]) -> Queries[list[Hint]]:
     rows = yield Query(GIVE_TURNS, {"parts": array(parts), "closed": quoted(closed)})
     return [Hint(hint_kind(kind), part, queue, seconds) for kind, part, queue, seconds, _ in rows]
 
 
 def probe(
     parts: Sequence[int], queues: Sequence[str], lows: Sequence[datetime], ready_lows: Sequence[datetime]
-) -> Steps[tuple[datetime, list[str]]]:
+) -> Queries[tuple[datetime, list[str]]]:
     params = {"mine": array(parts), "names": quoted(queues), "lows": _times(lows), "ready_lows": _times(ready_lows)}
     ((now, used),) = yield Query(PROBE, params)
     return now, used
 
 
 def poll(  # noqa: PLR0913 - one statement
-    member: int, parts: Sequence[int], due: Walk, ready_lows: Sequence[datetime], schedules: Walk, *, asleep: bool
-) -> Steps[Poll]:
+    node: int, parts: Sequence[int], due: Walk, ready_lows: Sequence[datetime], schedules: Walk, *, asleep: bool
+) -> Queries[Poll]:
     params = {
-        "member": member,
+        "node": node,
         "asleep": asleep,
         "mine": array(parts),
         **_lanes(due),
@@ -232,39 +232,39 @@ def poll(  # noqa: PLR0913 - one statement
         "names": quoted(schedules.queues),
         "schedule_lows": _times(schedules.lows),
     }
-    return Poll(*if_live(member, (yield Query(POLL, params)))[0])
+    return Poll(*if_live(node, (yield Query(POLL, params)))[0])
 
 
-def take_jobs(member: int, walk: Walk, most: Most, roomy: Collection[str], *, limits: bool) -> Steps[Taken]:
-    return _take(claim_text(limits=limits), member, walk, most, roomy)
+def take_jobs(node: int, walk: Walk, most: Most, roomy: Collection[str], *, limits: bool) -> Queries[Taken]:
+    return _take(claim_text(limits=limits), node, walk, most, roomy)
 
 
-def take_ready(member: int, walk: Walk, most: Most) -> Steps[Taken]:
-    return _take(READY, member, walk, most, ())
+def take_ready(node: int, walk: Walk, most: Most) -> Queries[Taken]:
+    return _take(READY, node, walk, most, ())
 
 
-def take_urgent(member: int, rooms: Rooms, *, ready: bool) -> Steps[Taken]:
-    params = {"member": member, "limit": sum(rooms.values()), "roomy": "{}", **lane_arrays(rooms)}
-    return _taken(URGENT_READY if ready else claim_text(limits=True, urgent=True), member, params)
+def take_urgent(node: int, rooms: Rooms, *, ready: bool) -> Queries[Taken]:
+    params = {"node": node, "limit": sum(rooms.values()), "roomy": "{}", **lane_arrays(rooms)}
+    return _taken(URGENT_READY if ready else claim_text(limits=True, urgent=True), node, params)
 
 
-def _take(statement: str, member: int, walk: Walk, most: Most, roomy: Collection[str]) -> Steps[Taken]:
-    params = {"member": member, **most._asdict(), "crowded": quoted(most.crowded), "roomy": quoted(roomy)}
-    return _taken(statement, member, params | _lanes(walk))
+def _take(statement: str, node: int, walk: Walk, most: Most, roomy: Collection[str]) -> Queries[Taken]:
+    params = {"node": node, **most._asdict(), "crowded": quoted(most.crowded), "roomy": quoted(roomy)}
+    return _taken(statement, node, params | _lanes(walk))
 
 
-def _taken(statement: str, member: int, params: Mapping[str, object]) -> Steps[Taken]:
-    rows = if_live(member, (yield Query(statement, params)))
+def _taken(statement: str, node: int, params: Mapping[str, object]) -> Queries[Taken]:
+    rows = if_live(node, (yield Query(statement, params)))
     now, *_, full, any_limit = rows[0]
     runs = [(Dispatch(*run), due_at) for _, due_at, _, *run, _, _ in rows if due_at is not None]
     held = [limits for _, due_at, limits, number, *_ in rows if due_at is not None and number is None]
     return Taken(now, runs, {row[2] for row in rows if row[2]}, held, full, any_limit)
 
 
-def if_live(member: int, rows: Rows) -> Rows:
+def if_live(node: int, rows: Rows) -> Rows:
     """Returns the rows of a statement that gives a live scheduler at least one. Raises Superseded if there is none."""
     if not rows:
-        raise Superseded(f"scheduler {member} was declared dead and cannot claim")
+        raise Superseded(f"scheduler {node} was declared dead and cannot claim")
     return rows
 
 

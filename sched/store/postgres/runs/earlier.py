@@ -7,7 +7,7 @@ from rota.sched.model.states import SUSPECT_LOSSES
 from rota.sched.store.postgres.fragments.arrays import quoted
 from rota.sched.store.postgres.fragments.columns import tick
 from rota.sched.store.postgres.fragments.conditions import IDLE, is_urgent, urgency
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 
 _MAY_OVERTAKE = "(limits is not null or order_key is not null)"
 REACHED = f"""case when ({is_urgent("run")}) is not true
@@ -29,9 +29,9 @@ union all
 """
 
 
-@transaction(pinned=True, generic=True, single=True, again=True)
+@transaction(use_indexes=True, generic=True, single=True, again=True)
 def earlier_runs(
     queue: str, until: str | None, handlers: Collection[str], most: int, *, above: int = 0
-) -> Steps[list[Dispatch]]:
+) -> Queries[list[Dispatch]]:
     params = {"queue": queue, "tick": until, "handlers": quoted(handlers), "most": most, "above": above}
     return [*dict.fromkeys(Dispatch(*row) for row in (yield Query(EARLIER, params)))][:most]

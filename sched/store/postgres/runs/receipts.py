@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from rota.sched.model.job import KEY_SECONDS
 from rota.sched.store.postgres.fragments.arrays import text_array
-from rota.sched.store.transaction import Query, Steps, first_value
+from rota.sched.store.transaction import Queries, Query, first_value
 lazy from rota.sched.base.ids import RunKey
 
 OF_RUN = "run "
@@ -19,10 +19,10 @@ returning key, request
 """
 
 
-def read_receipt(run: RunKey, key: str) -> Steps[str | None]:
+def read_receipt(run: RunKey, key: str) -> Queries[str | None]:
     return first_value(READ, (f"{OF_RUN}{run}", key))
 
 
-def keep_receipts(run: RunKey, values: Mapping[str, str], *, replace: bool) -> Steps[dict[str, str]]:
+def keep_receipts(run: RunKey, values: Mapping[str, str], *, replace: bool) -> Queries[dict[str, str]]:
     arrays = {"keys": text_array([*values]), "values": text_array([*values.values()])}
     return dict((yield Query(KEEP, {"scope": f"{OF_RUN}{run}", "job": run.job_id, "replace": replace, **arrays})))

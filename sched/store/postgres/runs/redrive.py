@@ -21,7 +21,7 @@ from rota.sched.store.postgres.fragments.conditions import FAILED_AFTER_COMMIT
 from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL
 from rota.sched.store.postgres.json_order import job_order, job_texts_in_order
 from rota.sched.store.postgres.pauses import run_target
-from rota.sched.store.transaction import Query, Steps, first_value, transaction
+from rota.sched.store.transaction import Queries, Query, first_value, transaction
 lazy from rota.sched.store.postgres.base import Base
 
 _ORDER = "died_at, job_id, scheduled_for"
@@ -129,8 +129,8 @@ select coalesce(
 """
 
 
-@transaction(pinned=True)
-def redrive(store: Base, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
+@transaction(use_indexes=True)
+def redrive(store: Base, which: DeadFilter, how: Redrive) -> Queries[DeadResult]:
     spacing = 1 / how.per_second if how.per_second else 0.0
     values = {
         "by": how.by,
@@ -140,7 +140,7 @@ def redrive(store: Base, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
         "ready_from": which.ready_from,
     }
 
-    def write(keys: Sequence[RunKey]) -> Steps[dict[RunKey, datetime]]:
+    def write(keys: Sequence[RunKey]) -> Queries[dict[RunKey, datetime]]:
         orders = (
             [_new_order(how, *row) for row in (yield Query(OLD_VALUES, _keys(keys)))] if how.args or how.arg else None
         )
@@ -154,34 +154,34 @@ def _new_order(how: Redrive, args: str | None, policy: str | None, order: str | 
     return job_order(str(how.args_after(args)), stored_field(policy and json.loads(policy), "meta"))
 
 
-@transaction(pinned=True)
-def discard(store: Base, which: DeadFilter, why: str) -> Steps[DeadResult]:
+@transaction(use_indexes=True)
+def discard(store: Base, which: DeadFilter, why: str) -> Queries[DeadResult]:
     return (yield from dead.discard(store, which, partial(_write, DISCARD, {"why": why})))
 
 
-def count_dead(which: DeadFilter) -> Steps[tuple[datetime, int]]:
+def count_dead(which: DeadFilter) -> Queries[tuple[datetime, int]]:
     count = f"select clock_timestamp(), count(*)::int from {_QUEUES} join rota.dead d on {_matches(which)}"
     ((now, total),) = yield Query(count, _params(which))
     return now, total
 
 
-def next_dead(which: DeadFilter) -> Steps[list[DeadRow]]:
+def next_dead(which: DeadFilter) -> Queries[list[DeadRow]]:
     return [DeadRow(*row) for row in (yield Query(_select_next(which), _params(which)))]
 
 
-def named_dead(keys: Sequence[RunKey], which: DeadFilter) -> Steps[list[DeadRow]]:
+def named_dead(keys: Sequence[RunKey], which: DeadFilter) -> Queries[list[DeadRow]]:
     return [DeadRow(*row) for row in (yield Query(SELECT_NAMED, _params(which) | _keys(keys)))]
 
 
-def place_of(key: RunKey) -> Steps[str | None]:
+def place_of(key: RunKey) -> Queries[str | None]:
     return first_value(WHERE_IT_IS, key._asdict())
 
 
-def has_queue(name: str) -> Steps[bool]:
+def has_queue(name: str) -> Queries[bool]:
     return bool((yield Query("select 1 from rota.queue where name = %s", [name])))
 
 
-def _write(sql: str, values: dict[str, Any], keys: Sequence[RunKey]) -> Steps[dict[RunKey, datetime]]:
+def _write(sql: str, values: dict[str, Any], keys: Sequence[RunKey]) -> Queries[dict[RunKey, datetime]]:
     return {RunKey(job_id, at): when for job_id, at, when in (yield Query(sql, values | _keys(keys)))}
 
 

@@ -10,7 +10,7 @@ from rota.sched.model.urgent import MOST_WAITING, Kind, Rooms, UrgentLane, room
 from rota.sched.store.postgres.fragments.arrays import array, quoted
 from rota.sched.store.postgres.fragments.conditions import HELD, IDLE, PENDING, is_urgent, urgency
 from rota.sched.store.postgres.fragments.overlap import NO_OWN_RUN
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 
 LANES = "unnest(%(queues)s::text[], %(priorities)s::int[], %(rooms)s::int[]) lane(queue, priority, room)"
 
@@ -76,14 +76,14 @@ def lane_arrays(rooms: Rooms) -> dict[str, str]:
     }
 
 
-def urgent_lanes() -> Steps[list[tuple[Kind, UrgentLane]]]:
+def urgent_lanes() -> Queries[list[tuple[Kind, UrgentLane]]]:
     return [(kind, UrgentLane(*lane)) for kind, *lane in (yield Query(DUE_LANES, {}))]
 
 
-def urgent_rooms(lanes: Collection[UrgentLane]) -> Steps[Rooms]:
+def urgent_rooms(lanes: Collection[UrgentLane]) -> Queries[Rooms]:
     rows = yield Query(WAITING, lane_arrays(dict.fromkeys(lanes, MOST_WAITING)))
     return {UrgentLane(*lane): room(cap, waiting) for *lane, cap, waiting in rows}
 
 
-def urgent_groups(after: Mapping[int, str], most: int) -> Steps[list[tuple[int, str]]]:
+def urgent_groups(after: Mapping[int, str], most: int) -> Queries[list[tuple[int, str]]]:
     return list((yield Query(HELD_GROUPS, {"priorities": array(after), "after": quoted(after.values()), "most": most})))

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from rota.sched.store.postgres.jobs.changes import CANCEL_JOBS
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 
 LOCK = "select from pg_advisory_xact_lock(hashtext('rota'), hashtext('declared schedules'))"
 READ = "select name, memories::text from rota.applied_schedule where name = any(%s::text[]) and tenant = %s"
@@ -19,29 +19,29 @@ where (state = 'live' or (state <> 'live' and ended_at > now() - make_interval(s
 """
 
 
-def lock_declarations() -> Steps[None]:
+def lock_declarations() -> Queries[None]:
     yield Query(LOCK)
 
 
-def declared_jobs(app: str, names: Sequence[str]) -> Steps[list[str]]:
+def declared_jobs(app: str, names: Sequence[str]) -> Queries[list[str]]:
     return [job_id for (job_id,) in (yield Query(DECLARED, [app, list(names)]))]
 
 
-def declaring_workers(app: str, seconds: float) -> Steps[list[tuple[int, bool]]]:
-    return [(member, live) for member, live in (yield Query(WORKERS, [seconds, app]))]
+def declaring_workers(app: str, seconds: float) -> Queries[list[tuple[int, bool]]]:
+    return [(node, live) for node, live in (yield Query(WORKERS, [seconds, app]))]
 
 
-def declarations(names: Sequence[str], tenant: str | None = None) -> Steps[dict[str, str]]:
+def declarations(names: Sequence[str], tenant: str | None = None) -> Queries[dict[str, str]]:
     return dict((yield Query(READ, [list(names), tenant or ""])))
 
 
-def write_declarations(texts: Mapping[str, str], tenant: str | None = None) -> Steps[None]:
+def write_declarations(texts: Mapping[str, str], tenant: str | None = None) -> Queries[None]:
     yield Query(WRITE, [tenant or "", list(texts), list(texts.values())])
 
 
-def former_jobs(names: Sequence[str], tenant: str | None = None) -> Steps[dict[str, str]]:
+def former_jobs(names: Sequence[str], tenant: str | None = None) -> Queries[dict[str, str]]:
     return dict((yield Query(FORMER_JOBS, [list(names), tenant or ""])))
 
 
-def end_schedule(job_id: str, why: str) -> Steps[bool]:
+def end_schedule(job_id: str, why: str) -> Queries[bool]:
     return bool((yield Query(CANCEL_JOBS, {"ids": [job_id], "reason": why})))

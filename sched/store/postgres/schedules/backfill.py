@@ -13,7 +13,7 @@ from rota.sched.store.postgres.fragments.gates import ALONE, gates
 from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL, late
 from rota.sched.store.postgres.runs.claim import expires
 from rota.sched.store.postgres.steps.steps import clear_expiry
-from rota.sched.store.transaction import Query, Steps, first_value
+from rota.sched.store.transaction import Queries, Query, first_value
 lazy from rota.sched.timing.schedule import Schedule
 
 _WITHIN = "job_id = %(id)s and scheduled_for between %(first)s and %(last)s"
@@ -66,16 +66,16 @@ where job_id = %(id)s and scheduled_for = any(%(tick)s::timestamptz[]) and start
 """
 
 
-def recorded(job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[Recorded]]:
+def recorded(job_id: str, first: str, last: str, *, glance: bool) -> Queries[list[Recorded]]:
     values = {"id": job_id, "first": first, "last": last, "since": first if glance else "-infinity"}
     return [Recorded(*row) for row in (yield Query(RECORDED, values))]
 
 
-def kept_seconds() -> Steps[float | None]:
+def kept_seconds() -> Queries[float | None]:
     return first_value(KEPT)
 
 
-def add_fills(job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:  # noqa: ARG001 - history keeps each series
+def add_fills(job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Queries[None]:  # noqa: ARG001 - history keeps each series
     arrays = {name: [getattr(fill, name) for fill in fills] for name in Fill._fields}
     yield Query(ADD, {"id": job_id, **arrays})
     for (at,) in (yield Query(WITH_CALLS, {"id": job_id, **arrays})):

@@ -7,7 +7,7 @@ from uuid import UUID
 from rota.sched.store.common.sweep_calendars import Cursor
 from rota.sched.store.postgres.fragments.arrays import quoted
 from rota.sched.store.postgres.fragments.notify import sleeps_past
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 
 _CALENDAR = "(schedule ->> 'calendar')"
 
@@ -51,24 +51,24 @@ from (select array_agg(id::text) as ids, min(next_run_at) as at from moved) w
 """
 
 
-def hold_calendars(names: Sequence[str]) -> Steps[list[Any]]:
+def hold_calendars(names: Sequence[str]) -> Queries[list[Any]]:
     return (yield Query(HOLD, [quoted(names)]))
 
 
-def write_calendar(name: str, definition: str) -> Steps[None]:
+def write_calendar(name: str, definition: str) -> Queries[None]:
     yield Query(WRITE, [name, definition])
 
 
-def used_calendars() -> Steps[list[str]]:
+def used_calendars() -> Queries[list[str]]:
     return [name for (name,) in (yield Query(USED))]
 
 
-def cursors_of(calendar: str, without: str | None, after: str | None, most: int) -> Steps[list[Cursor]]:
+def cursors_of(calendar: str, without: str | None, after: str | None, most: int) -> Queries[list[Cursor]]:
     params = {"calendar": calendar, "without": without, "after": after or str(UUID(int=0)), "most": most}
     return [Cursor(*row) for row in (yield Query(CURSORS, params))]
 
 
-def move_cursors(moves: Sequence[tuple[Cursor, Cursor]]) -> Steps[set[str]]:
+def move_cursors(moves: Sequence[tuple[Cursor, Cursor]]) -> Queries[set[str]]:
     rows = [(old.id, old.version, old.tick, old.mark, new.tick, new.due, new.mark) for old, new in moves]
     ((ids, _),) = yield Query(MOVE, [[*column] for column in zip(*rows, strict=True)])
     return {*(ids or ())}

@@ -25,7 +25,7 @@ from rota.sched.store.lane_store import Advanced, Lane, Walk
 from rota.sched.store.postgres import pauses
 from rota.sched.store.postgres.ends import ticks_to_history
 from rota.sched.store.postgres.fragments.arrays import array, quoted, repeating, text_array
-from rota.sched.store.postgres.fragments.clauses import KEEP_ENDED, LIVE_MEMBER, REMEMBER
+from rota.sched.store.postgres.fragments.clauses import KEEP_ENDED, LIVE_NODE, REMEMBER
 from rota.sched.store.postgres.fragments.columns import COPIED, JOB_TO_RUN, columns, tick, with_nominal
 from rota.sched.store.postgres.fragments.conditions import ASLEEP, SAME_JOB, state_that
 from rota.sched.store.postgres.fragments.gates import ALONE, gates, kinds, only_alone
@@ -33,14 +33,14 @@ from rota.sched.store.postgres.fragments.overlap import HAS_TURN, NO_OWN_RUN
 from rota.sched.store.postgres.jobs.changes import CANCEL_RUNS
 from rota.sched.store.postgres.runs.claim import DISPATCH, expires, if_live
 from rota.sched.store.postgres.runs.urgent import DUE_SCHEDULE, LANES, lane_arrays
-from rota.sched.store.transaction import Query, Rows, Steps
+from rota.sched.store.transaction import Queries, Query, Rows
 from rota.sched.store.values import Fired
 lazy from rota.sched.store.postgres.base import Base
 
 _DUE = f"""j.queue, j.next_run_at, j.waits_for, j.id::text, {tick("j.scheduled_for")}, j.schedule::text, j.runs_left, j.missed,
     j.zone_data, j.ahead"""
 FIRE = f"""
-with {LIVE_MEMBER}
+with {LIVE_NODE}
 select now(), due.* from me left join (
   select {_DUE}
   from unnest(%(queues)s::text[], %(lows)s::timestamptz[]) lane(queue, low) cross join lateral (
@@ -51,7 +51,7 @@ select now(), due.* from me left join (
   limit %(limit)s) due on true
 """
 URGENT = f"""
-with {LIVE_MEMBER}
+with {LIVE_NODE}
 select now(), due.* from me left join (
   select {_DUE} from {LANES} cross join lateral (
     select * from rota.job j where {DUE_SCHEDULE} order by j.next_run_at limit lane.room for update skip locked) j
@@ -118,7 +118,7 @@ fired as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, {JOB_TO_RUN},
     due_at, claimed_at, expires_at, catchup, missed, waits_for, limits)
   select id, at, part, case when free then 'waiting' else 'held' end, case when free then nextval('rota.number') end,
-    %(member)s::bigint, {columns(COPIED, policy=with_nominal("policy", "nominal"))},
+    %(node)s::bigint, {columns(COPIED, policy=with_nominal("policy", "nominal"))},
     due_at, now(), {expires("due_at")}, catchup, n_missed,
     case when not free then 'limit' end, limits
   from (
@@ -163,32 +163,32 @@ where r.job_id = %(id)s and r.scheduled_for = x.tick and r.{state_that(follows_c
 
 
 def advance_schedules(  # noqa: PLR0913 - as `LaneStore` declares it
-    store: Base, member: int, parts: Sequence[int], walk: Walk, limit: int, *, any_free: bool
-) -> Steps[Advanced]:
+    store: Base, node: int, parts: Sequence[int], walk: Walk, limit: int, *, any_free: bool
+) -> Queries[Advanced]:
     params = {
-        "member": member,
+        "node": node,
         "parts": array(parts),
         "queues": quoted(walk.queues),
         "lows": [low.isoformat() if low.year > 1 else "-infinity" for low in walk.lows],
         "limit": limit,
     }
-    rows = if_live(member, (yield Query(FIRE, params)))
-    return (yield from _advance(store, member, rows, (yield Query(FREE, params)) if any_free else []))
+    rows = if_live(node, (yield Query(FIRE, params)))
+    return (yield from _advance(store, node, rows, (yield Query(FREE, params)) if any_free else []))
 
 
-def advance_urgent(store: Base, member: int, rooms: Rooms) -> Steps[Advanced]:
-    rows = if_live(member, (yield Query(URGENT, {"member": member, **lane_arrays(rooms)})))
-    return (yield from _advance(store, member, rows, []))
+def advance_urgent(store: Base, node: int, rooms: Rooms) -> Queries[Advanced]:
+    rows = if_live(node, (yield Query(URGENT, {"node": node, **lane_arrays(rooms)})))
+    return (yield from _advance(store, node, rows, []))
 
 
-def _advance(store: Base, member: int, rows: Rows, free: Rows) -> Steps[Advanced]:
+def _advance(store: Base, node: int, rows: Rows, free: Rows) -> Queries[Advanced]:
     plan, due = yield from _plan(store, rows, free)
     cancelled, fired = 0, []
     if due is not None:
         cancelled = yield from _cancel_replaced(store, plan)
         if plan.yielding:
             yield Query(YIELD_TURN, {"ids": text_array(sorted(plan.yielding))})
-        fired = yield Query(ADVANCE, {"member": member, **_arrays(plan)})
+        fired = yield Query(ADVANCE, {"node": node, **_arrays(plan)})
         if len(fired) < len(plan.fired):
             published = {job_id for _, job_id, *_ in fired}
             yield Query(POSTPONE, {"ids": sorted({each.job_id for each in plan.fired} - published)})
@@ -196,7 +196,7 @@ def _advance(store: Base, member: int, rows: Rows, free: Rows) -> Steps[Advanced
     return Advanced(plan.now, result, due, any_held=len(fired) < len(plan.fired))
 
 
-def _plan(store: Base, rows: Rows, free: Rows) -> Steps[tuple[TickPlan, list[tuple[Lane, datetime]] | None]]:
+def _plan(store: Base, rows: Rows, free: Rows) -> Queries[tuple[TickPlan, list[tuple[Lane, datetime]] | None]]:
     """Plans the ticks of the locked schedules in the rows of FIRE and FREE. Also returns `Advanced.due`."""
     now, *_ = rows[0]
     rows = [*((queue, *rest) for _, queue, *rest in rows if queue is not None), *free]
@@ -214,7 +214,7 @@ def _plan(store: Base, rows: Rows, free: Rows) -> Steps[tuple[TickPlan, list[tup
     return plan, [((0, queue), due_at) for queue, due_at, waits, *_ in rows if not waits] if rows else None
 
 
-def _cancel_replaced(store: Base, plan: TickPlan) -> Steps[int]:
+def _cancel_replaced(store: Base, plan: TickPlan) -> Queries[int]:
     """Cancels live runs of jobs with overlap=cancel_other, as a user would, except backfilled ones. Running handlers get a stop request.
 
     Returns the number of runs that ended.
@@ -246,8 +246,8 @@ def _arrays(plan: TickPlan) -> dict[str, str]:
     return params
 
 
-def settle_ticks(store: Base, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
+def settle_ticks(store: Base, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Queries[None]:
     yield from _cancel_replaced(store, plan)
-    yield Query(ADVANCE, {"member": None, **_arrays(plan)})
+    yield Query(ADVANCE, {"node": None, **_arrays(plan)})
     if ready:
         yield Query(READY, {"id": job_id, "ticks": list(ready), "ats": list(ready.values())})

@@ -13,7 +13,7 @@ from rota.sched.store.postgres.fragments.columns import tick
 from rota.sched.store.postgres.fragments.conditions import state_that
 from rota.sched.store.postgres.json_order import job_order
 from rota.sched.store.postgres.steps.steps import waking
-from rota.sched.store.transaction import Query, Steps, first_value
+from rota.sched.store.transaction import Queries, Query, first_value
 
 _OF_KEY = "rota.key where scope = %(scope)s and key = %(key)s and tenant = %(tenant)s"
 READ_KEY = f"select job_id::text, request from {_OF_KEY} and until > clock_timestamp() and job_id is not null"
@@ -62,53 +62,53 @@ def _key(job: NewJob) -> dict[str, str | None]:
     return {"scope": job.scope, "key": job.key, "tenant": job.tenant or "", "id": job.id, "request": job.request}
 
 
-def read_key(job: NewJob) -> Steps[tuple[str, str] | None]:
+def read_key(job: NewJob) -> Queries[tuple[str, str] | None]:
     return next(iter((yield Query(READ_KEY, _key(job)))), None)
 
 
-def write_key(job: NewJob) -> Steps[None]:
+def write_key(job: NewJob) -> Queries[None]:
     yield Query(WRITE_KEY, _key(job))
 
 
-def key_is_locked(job: NewJob) -> Steps[bool]:
+def key_is_locked(job: NewJob) -> Queries[bool]:
     return first_value(KEY_IS_LOCKED, _key(job))
 
 
-def unread_signals(job_id: str) -> Steps[Unread | None]:
+def unread_signals(job_id: str) -> Queries[Unread | None]:
     return next(map(Unread._make, (yield Query(UNREAD, {"id": job_id}))), None)
 
 
-def has_taken_signals(job_id: str) -> Steps[bool]:
+def has_taken_signals(job_id: str) -> Queries[bool]:
     if (taken := (yield from first_value(TAKEN, [job_id]))) is False:
         yield Query(LOCK_RUN, {"to": job_id})
         taken = yield from first_value(TAKEN, [job_id])
     return bool(taken)
 
 
-def pass_signals(job_id: str, successor: str | None, *, after: str = "", founders: bool = False) -> Steps[None]:
+def pass_signals(job_id: str, successor: str | None, *, after: str = "", founders: bool = False) -> Queries[None]:
     values = {"id": job_id, "to": successor, "after": after or "-infinity", "founders": founders}
     for statement in (MOVE, LEAVE) if successor else (LEAVE,):
         yield Query(statement, values)
 
 
-def wake_run(job_id: str) -> Steps[None]:
+def wake_run(job_id: str) -> Queries[None]:
     yield Query(LOCK_RUN, {"to": job_id})
     yield Query(WAKE, {"to": job_id})
 
 
-def revive_signals(ids: Sequence[str]) -> Steps[None]:
+def revive_signals(ids: Sequence[str]) -> Queries[None]:
     yield Query(REVIVE, [text_array(ids)])
 
 
-def signalled_jobs(after: str | None, most: int) -> Steps[list[tuple[str, str, int]]]:
+def signalled_jobs(after: str | None, most: int) -> Queries[list[tuple[str, str, int]]]:
     return (yield Query(SIGNALLED, [after or "00000000-0000-0000-0000-000000000000", most]))
 
 
-def lock_unbegun(job_id: str) -> Steps[Unbegun | None]:
+def lock_unbegun(job_id: str) -> Queries[Unbegun | None]:
     return next(map(Unbegun._make, (yield Query(LOCK_UNBEGUN, [job_id]))), None)
 
 
-def rewrite(job_id: str, at: str | None, args: str, policy: str | None) -> Steps[None]:
+def rewrite(job_id: str, at: str | None, args: str, policy: str | None) -> Queries[None]:
     table, column = ("job", "id") if at is None else ("run", "job_id")
     yield Query(
         f"update rota.{table} set args = %s::jsonb, policy = %s::jsonb, json_order = %s where {column} = %s",

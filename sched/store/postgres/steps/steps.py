@@ -19,7 +19,7 @@ from rota.sched.store.postgres.fragments.conditions import ASLEEP, SAME_RUN
 from rota.sched.store.postgres.fragments.notify import RUNS, naming, naming_at_commit
 from rota.sched.store.postgres.json_order import order_of, text_in_order
 from rota.sched.store.protocol import MAX_PAUSE
-from rota.sched.store.transaction import Query, Steps, first_value, transaction
+from rota.sched.store.transaction import Queries, Query, first_value, transaction
 from rota.sched.store.views import SIGNAL_COLUMNS, STEP_COLUMNS, Row
 lazy from rota.sched.model.attempts import End
 
@@ -218,84 +218,84 @@ def _run(key: RunKey) -> dict[str, str]:
     return {"id": key.job_id, "tick": key.scheduled_for}
 
 
-def fall_asleep(ends: Sequence[End]) -> Steps[None]:
+def fall_asleep(ends: Sequence[End]) -> Queries[None]:
     """Puts runs to sleep. The same transaction must just have ended their attempts (RETURN in begin_and_end.py)."""
     ids, ticks = zip(*(end.key for end in ends), strict=True)
     waits = [Jsonb(json.loads(str(end.sleeps))) for end in ends]
     yield Query(FALL_ASLEEP, [list(ids), list(ticks), waits, [float(end.seconds) for end in ends]])
 
 
-def steps_of(key: RunKey, name: str | None = None) -> Steps[list[Step]]:
+def steps_of(key: RunKey, name: str | None = None) -> Queries[list[Step]]:
     rows = yield Query(STEPS if name is None else f"{STEPS} and step_name = %(name)s", {**_run(key), "name": name})
     return list(map(Step._make, rows))
 
 
-def requests_of(runs: Sequence[RunKey]) -> Steps[list[tuple[Any, ...]]]:
+def requests_of(runs: Sequence[RunKey]) -> Queries[list[tuple[Any, ...]]]:
     rows = yield Query(REQUESTS_OF, [text_array(each) for each in zip(*runs, strict=True)])
     return [(RunKey(job_id, at), *rest) for job_id, at, *rest in rows]
 
 
-def newer_workers(key: RunKey) -> Steps[list[Mapping[str, Any]]]:
+def newer_workers(key: RunKey) -> Queries[list[Mapping[str, Any]]]:
     return [stats for (stats,) in (yield Query(NEWER_WORKERS, _run(key)))]
 
 
-def lock_attempt(key: RunKey, fence: int) -> Steps[str | None]:
+def lock_attempt(key: RunKey, fence: int) -> Queries[str | None]:
     return first_value(LOCK_ATTEMPT, {**_run(key), "fence": fence})
 
 
-def write_wait(key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
+def write_wait(key: RunKey, step: Step, *, renews: bool) -> Queries[None]:
     ended = step.ended_at is not None and not step.is_timer
     yield Query(WRITE_WAIT, {**_run(key), **step._asdict(), "ended": ended, "renews": renews})
 
 
-def add_waits(key: RunKey, steps: Sequence[Step]) -> Steps[None]:
+def add_waits(key: RunKey, steps: Sequence[Step]) -> Queries[None]:
     yield Query(ADD_WAITS, {**_run(key), "rows": Jsonb([step._asdict() for step in steps])})
 
 
-def calls_of(parents: Sequence[str]) -> Steps[list[ChildCall]]:
+def calls_of(parents: Sequence[str]) -> Queries[list[ChildCall]]:
     return _calls(CALLS_OF, parents)
 
 
-def callers(ids: Sequence[str]) -> Steps[list[ChildCall]]:
+def callers(ids: Sequence[str]) -> Queries[list[ChildCall]]:
     return _calls(CALLERS, ids)
 
 
-def _calls(statement: str, ids: Sequence[str]) -> Steps[list[ChildCall]]:
+def _calls(statement: str, ids: Sequence[str]) -> Queries[list[ChildCall]]:
     rows = (yield Query(statement, [text_array(ids)])) if ids else []
     return [ChildCall(call_id, RunKey(job_id, at), *rest) for call_id, job_id, at, *rest in rows]
 
 
-def wake_callers(ids: Sequence[str]) -> Steps[None]:
+def wake_callers(ids: Sequence[str]) -> Queries[None]:
     yield Query(WAKE_CALLERS, [text_array(ids)])
 
 
-def clear_expiry(key: RunKey) -> Steps[None]:
+def clear_expiry(key: RunKey) -> Queries[None]:
     yield Query(CLEAR_EXPIRY, _run(key))
 
 
-def first_signals(key: RunKey, most: Mapping[str, int]) -> Steps[list[tuple[str, str]]]:
+def first_signals(key: RunKey, most: Mapping[str, int]) -> Queries[list[tuple[str, str]]]:
     return list((yield Query(FIRST_SIGNALS, {**_run(key), "names": [*most], "most": [*most.values()]})))
 
 
-def has_signals(key: RunKey) -> Steps[bool]:
+def has_signals(key: RunKey) -> Queries[bool]:
     return bool((yield Query(HAS_SIGNALS, _run(key))))
 
 
-def move_signals(key: RunKey, successor: str) -> Steps[None]:
+def move_signals(key: RunKey, successor: str) -> Queries[None]:
     yield Query(MOVE_SIGNALS, {**_run(key), "to": successor})
 
 
-def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
+def take_signal(key: RunKey, wait: Step) -> Queries[tuple[str, str] | None]:
     rows = yield Query(TAKE_SIGNAL, {**_run(key), **wait._asdict()})
     return next(((name, str(text_in_order(value, order))) for name, value, order in rows), None)
 
 
-def add_signal(job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdict]:
+def add_signal(job_id: str, tick: str | None, signal: NewSignal) -> Queries[Verdict]:
     add = "select rota.store_signal(%s::uuid, %s::timestamptz, %s, %s::jsonb, %s, %s, %s, %s, %s)"
     return first_value(add, [job_id, tick, *signal, order_of(signal.value)])
 
 
-def latest_steps(job_id: str, ticks: Sequence[str], skip: int = 0) -> Steps[tuple[list[Row], list[Row]]]:
+def latest_steps(job_id: str, ticks: Sequence[str], skip: int = 0) -> Queries[tuple[list[Row], list[Row]]]:
     which = {"id": job_id, "ticks": list(ticks), "skip": skip}
     steps = [dict(zip(STEP_COLUMNS.split(), row, strict=True)) for row in (yield Query(LATEST_STEPS, which))]
     signals = []
@@ -305,12 +305,12 @@ def latest_steps(job_id: str, ticks: Sequence[str], skip: int = 0) -> Steps[tupl
     return steps, signals
 
 
-def forget_steps(key: RunKey, names: Sequence[str], *, give_back: bool) -> Steps[None]:
+def forget_steps(key: RunKey, names: Sequence[str], *, give_back: bool) -> Queries[None]:
     yield Query(FORGET_STEPS, {**_run(key), "names": list(names), "all": give_back})
 
 
-@transaction(pinned=True)
-def forget(keep: float) -> Steps[bool]:
+@transaction(use_indexes=True)
+def forget(keep: float) -> Queries[bool]:
     """Deletes a batch of the steps and signals whose history is gone. Returns whether more may be left."""
     more = False
     for statement in FORGET:

@@ -3,11 +3,11 @@
 import json
 from collections.abc import Sequence
 
-from rota.sched.model.streams import Batch, Entry, Page, Place, Total
+from rota.sched.model.streams import Batch, Entry, Page, StreamPosition, Total
 from rota.sched.store.postgres.fragments.clauses import DURABLE
 from rota.sched.store.postgres.fragments.conditions import SAME_RUN
 from rota.sched.store.postgres.steps.steps import HAS_RUN
-from rota.sched.store.transaction import Query, Steps, first_value, transaction
+from rota.sched.store.transaction import Queries, Query, first_value, transaction
 lazy from rota.sched.base.ids import RunKey
 
 _OF_X = "s.job_id = x.id and s.scheduled_for = x.tick"
@@ -78,27 +78,27 @@ select exists (select from old)
 """
 
 
-@transaction(pinned=True, single=True, again=True)
-def append_entries(batches: Sequence[Batch]) -> Steps[list[bool | None]]:
+@transaction(use_indexes=True, single=True, again=True)
+def append_entries(batches: Sequence[Batch]) -> Queries[list[bool | None]]:
     return [stored for (stored,) in (yield Query(APPEND, [json.dumps(batches, ensure_ascii=False)]))]
 
 
-@transaction(reads=True, pinned=True, single=True, again=True)
-def stream_totals(key: RunKey) -> Steps[list[Total]]:
+@transaction(reads=True, use_indexes=True, single=True, again=True)
+def stream_totals(key: RunKey) -> Queries[list[Total]]:
     return list(map(Total._make, (yield Query(TOTALS, key))))
 
 
-@transaction(reads=True, pinned=True, single=True, again=True)
-def stream_entries(key: RunKey, sources: Sequence[str]) -> Steps[list[Entry]]:
+@transaction(reads=True, use_indexes=True, single=True, again=True)
+def stream_entries(key: RunKey, sources: Sequence[str]) -> Queries[list[Entry]]:
     return list(map(Entry._make, (yield Query(ENTRIES, [*key, list(sources)]))))
 
 
-@transaction(reads=True, pinned=True, single=True, again=True)
-def stream_pages(places: Sequence[Place], most: int) -> Steps[list[Page]]:
+@transaction(reads=True, use_indexes=True, single=True, again=True)
+def stream_pages(places: Sequence[StreamPosition], most: int) -> Queries[list[Page]]:
     return list(map(Page._make, (yield Query(PAGES, {"places": json.dumps(places), "most": most}))))
 
 
-@transaction(pinned=True)
-def forget(keep: float) -> Steps[bool]:
+@transaction(use_indexes=True)
+def forget(keep: float) -> Queries[bool]:
     """Deletes a batch of the streams whose history is gone. Returns whether more may be left."""
     return first_value(FORGET, {"keep": keep})

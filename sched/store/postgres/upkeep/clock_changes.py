@@ -17,11 +17,11 @@ from rota.sched.store.common.calendars import parsed_calendar
 from rota.sched.store.postgres import pauses
 from rota.sched.store.postgres.fragments.conditions import ASLEEP, SAME_RUN
 from rota.sched.store.postgres.jobs.changes import WAKE
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 from rota.sched.timing.recompute import MOST_RAN, corrected
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.zones import zone_source
-lazy from rota.sched.store.protocol import AsyncLink
+lazy from rota.sched.store.protocol import AsyncStoreConnection
 
 PORTION = 500
 
@@ -108,16 +108,16 @@ class _Row(NamedTuple):
     calendar: str | None
 
 
-async def apply_zone_rules(link: AsyncLink) -> list[str]:
+async def apply_zone_rules(connection: AsyncStoreConnection) -> list[str]:
     """Recomputes ticks that were computed with older zone rules."""
-    return _line(f"zone rules {zone_source().iana}", await _recompute_all(link, OUTDATED))
+    return _line(f"zone rules {zone_source().iana}", await _recompute_all(connection, OUTDATED))
 
 
-async def follow_clock(link: AsyncLink, seconds: float) -> list[str]:
+async def follow_clock(connection: AsyncStoreConnection, seconds: float) -> list[str]:
     """Corrects schedules and retries that would wait for the old time, after the store's clock was set back by `seconds`."""
-    await link.run(_set_back_runs())
+    await connection.run(_set_back_runs())
     why = f"the store's clock was set back by {rough_text(seconds)}"
-    return _line(why, await _recompute_all(link, AHEAD)) or [why]
+    return _line(why, await _recompute_all(connection, AHEAD)) or [why]
 
 
 def _line(why: str, moved: Sequence[str]) -> list[str]:
@@ -127,24 +127,24 @@ def _line(why: str, moved: Sequence[str]) -> list[str]:
     )
 
 
-async def _recompute_all(link: AsyncLink, which: str) -> list[str]:
+async def _recompute_all(connection: AsyncStoreConnection, which: str) -> list[str]:
     moved: list[str] = []
     after: str | None = str(UUID(int=0))
     while after is not None:
-        after, jobs = await link.run(recompute(which, after))
+        after, jobs = await connection.run(recompute(which, after))
         moved += jobs
     return moved
 
 
-@transaction(pinned=True)
-def _set_back_runs() -> Steps[None]:
+@transaction(use_indexes=True)
+def _set_back_runs() -> Queries[None]:
     yield Query(RUNS)
     # Show all deferred messages now. If one comes too early, its worker defers it again.
     yield Query("update rota.broker_message set visible_at = clock_timestamp() where visible_at > clock_timestamp()")
 
 
-@transaction(pinned=True)
-def recompute(which: str, after: str) -> Steps[tuple[str | None, list[str]]]:
+@transaction(use_indexes=True)
+def recompute(which: str, after: str) -> Queries[tuple[str | None, list[str]]]:
     """Recomputes the ticks of one batch of jobs, selected by OUTDATED or AHEAD.
 
     Returns the last id, after which the next batch starts, and the jobs whose due time changed. An empty batch returns no id.
@@ -160,7 +160,7 @@ def recompute(which: str, after: str) -> Steps[tuple[str | None, list[str]]]:
     return rows[-1].id, moved
 
 
-def _move(row: _Row, ran: dict[str, list[datetime]] | None) -> Steps[list[str]]:
+def _move(row: _Row, ran: dict[str, list[datetime]] | None) -> Queries[list[str]]:
     """Corrects a job's next tick. Returns the job if its due time changed.
 
     `ran` is given if the clock was set back. It has the jobs with ticks that already ran and are in the future now.

@@ -1,4 +1,4 @@
-"""Drops old history, expired idempotency keys, and the rows of former schedulers and workers (*members*).
+"""Drops old history, expired idempotency keys, and the rows of former schedulers and workers (*nodes*).
 
 A day of history is dropped with its table. DROP TABLE briefly needs an exclusive lock on all of history. While it waits for a
 reader, ending runs wait behind it. So a day stays if a transaction older than a second has history open, and DROP TABLE waits
@@ -17,12 +17,12 @@ from rota.sched.store.postgres.create_history_days import AHEAD, ATTACHED, DAY, 
 from rota.sched.store.postgres.fragments.columns import tick
 from rota.sched.store.postgres.pauses import FORGET_ENDED
 from rota.sched.store.postgres.runs.receipts import OF_RUN
-from rota.sched.store.transaction import Query, Steps, transaction
-lazy from rota.sched.store.protocol import AsyncLink, Store
+from rota.sched.store.transaction import Queries, Query, transaction
+lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 
 KEYS_AT_ONCE = 5_000
 
-FORGET_MEMBERS = "delete from rota.member where state <> 'live' and ended_at < clock_timestamp() - interval '2 days'"
+FORGET_NODES = "delete from rota.member where state <> 'live' and ended_at < clock_timestamp() - interval '2 days'"
 
 _NEEDED = """coalesce((select true from rota.job j where j.id = k.job_id),
     (select true from rota.run r where r.job_id = k.job_id limit 1),
@@ -81,7 +81,7 @@ delete from rota.ended_schedule where ctid = any(array(
 STALE = f"select {DAY} from {TABLES} and {ATTACHED} and {older_than('%s')} order by 1"
 DETACHED = f"select 1 from {TABLES} and {DAY} = %s and not {ATTACHED}"
 
-# Members that end runs also lock history, but for less than a second. Postgres may hide the start of another user's session.
+# Nodes that end runs also lock history, but for less than a second. Postgres may hide the start of another user's session.
 READER = f"""
 select concat('session ', a.pid, ' (', coalesce(nullif(a.application_name, ''), 'unnamed'), ', user ', a.usename,
   ') may still read it', ', in a transaction since ' || {tick("a.xact_start")})
@@ -98,45 +98,47 @@ where name = 'retention' and not (%(unset)s and coalesce((told ->> 'keep_s')::fl
 """
 
 
-async def drop_history(store: Store, link: AsyncLink, keep: float, *, unset: bool = False) -> list[str]:
-    """Creates tables for the next days, and drops days that ended more than `keep` seconds ago, expired keys and old members.
+async def drop_history(
+    store: Store, connection: AsyncStoreConnection, keep: float, *, unset: bool = False
+) -> list[str]:
+    """Creates tables for the next days, and drops days that ended more than `keep` seconds ago, expired keys and old nodes.
 
     unset: the scheduler has no `history_keep`, so `keep` is the stored one.
     """
-    while await link.run(_forget()) == KEYS_AT_ONCE:
+    while await connection.run(_forget()) == KEYS_AT_ONCE:
         pass
-    await forget_edges(store, link)
-    lines, why, days = [], {}, await link.run(old_days(keep))
-    locked = (await settle_all(store, link)).locked if days else ()
+    await forget_edges(store, connection)
+    lines, why, days = [], {}, await connection.run(old_days(keep))
+    locked = (await settle_all(store, connection)).locked if days else ()
     needed = next((f"job {waiter} may need an outcome from it, and is locked" for waiter in locked), None)
     for day in days:
-        reason = needed or await _drop(link, day)
+        reason = needed or await _drop(connection, day)
         if reason is None:
             lines.append(f"history: day {day} ended more than {duration_text(keep)} ago: dropped")
         else:
             lines.append(f"history: day {day} should be dropped, but is still there: {reason}")
             why[day] = reason
-    await link.run(_forget_schedules(keep))
-    await link.run(_note(keep, why, unset=unset))
+    await connection.run(_forget_schedules(keep))
+    await connection.run(_note(keep, why, unset=unset))
     return lines
 
 
 @transaction()
-def _forget_schedules(keep: float) -> Steps[None]:
+def _forget_schedules(keep: float) -> Queries[None]:
     yield Query(FORGET_SCHEDULES, [keep])
 
 
-async def _drop(link: AsyncLink, day: str) -> str | None:
+async def _drop(connection: AsyncStoreConnection, day: str) -> str | None:
     """Drops a day. Returns the reason if it has to stay."""
     try:
-        return await link.run(_drop_unread(day))
+        return await connection.run(_drop_unread(day))
     except RotaError as error:
         busy = isinstance(error.__cause__, errors.LockNotAvailable)
         return "it was in use just now" if busy else str(error)
 
 
 @transaction()
-def _drop_unread(day: str) -> Steps[str | None]:
+def _drop_unread(day: str) -> Queries[str | None]:
     if readers := (yield Query(READER, [day])):
         return str(readers[0][0])
     yield Query("set local lock_timeout = '100ms'")
@@ -148,25 +150,25 @@ def _drop_unread(day: str) -> Steps[str | None]:
 
 
 @transaction()
-def _forget() -> Steps[int]:
-    """Deletes old members, rows that belong to jobs which are gone, and a batch of expired keys.
+def _forget() -> Queries[int]:
+    """Deletes old nodes, rows that belong to jobs which are gone, and a batch of expired keys.
 
     Returns the number of keys that it has checked.
     """
-    for statement in (FORGET_CHECKPOINTS, FORGET_PROGRESS, *FORGET_WITH_JOBS, FORGET_MEMBERS):
+    for statement in (FORGET_CHECKPOINTS, FORGET_PROGRESS, *FORGET_WITH_JOBS, FORGET_NODES):
         yield Query(statement)
     return len((yield Query(FORGET_KEYS, [KEYS_AT_ONCE])))
 
 
 @transaction()
-def old_days(keep: float) -> Steps[list[str]]:
+def old_days(keep: float) -> Queries[list[str]]:
     """The days (YYYYMMDD) that should be dropped, the oldest first."""
     yield from make_days(0, AHEAD)
     return [day for (day,) in (yield Query(STALE, [keep]))]
 
 
 @transaction()
-def _note(keep: float, why: Mapping[str, str], *, unset: bool) -> Steps[None]:
+def _note(keep: float, why: Mapping[str, str], *, unset: bool) -> Queries[None]:
     """Stores how long history is kept, and why some days could not be dropped, for `rota status`."""
     told = {"keep_s": keep, "why": why, **({"unset": True} if unset else {})}
     yield Query(NOTE, {"told": json.dumps(told), "unset": unset, "keep": keep})

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from rota.sched.store import values
 from rota.sched.store.postgres.fragments.arrays import array
 from rota.sched.store.postgres.fragments.columns import tick
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 from rota.sched.store.values import ALWAYS_ON, Event, EventView
 
 BATCH = 500
@@ -62,7 +62,7 @@ where c.relnamespace = 'rota'::regnamespace and not t.tgisinternal
 WAITING = "select count(*)::int, extract(epoch from clock_timestamp() - min(at))::float8 from rota.event"
 
 # Only the live scheduler with the lowest id publishes events and notices. Schedulers that cannot use the broker are passed over.
-PUBLISHES = """%(member)s = (
+PUBLISHES = """%(node)s = (
   select min(id) from rota.member
   where kind = 'scheduler' and state = 'live' and not coalesce(stats -> 'degraded' ?| array['broker', 'broker_blocked'], false))"""
 NEXT = f"""
@@ -80,7 +80,7 @@ select count(*)::int from gone
 
 
 @transaction(single=True)
-def events(switch: Mapping[str, bool] | None = None) -> Steps[EventView]:
+def events(switch: Mapping[str, bool] | None = None) -> Queries[EventView]:
     view = yield from event_view()
     if not switch:
         return view
@@ -95,19 +95,19 @@ def events(switch: Mapping[str, bool] | None = None) -> Steps[EventView]:
 
 
 @transaction(single=True, again=True)
-def next_events(member: int, published: Sequence[int] = ()) -> Steps[list[Event]]:
+def next_events(node: int, published: Sequence[int] = ()) -> Queries[list[Event]]:
     if published:
         yield Query(PUBLISHED, [array(published)])
-    return [Event(*row) for row in (yield Query(NEXT, {"member": member}))]
+    return [Event(*row) for row in (yield Query(NEXT, {"node": node}))]
 
 
-def numbers(count: int) -> Steps[list[int]]:
+def numbers(count: int) -> Queries[list[int]]:
     return [
         number for (number,) in (yield Query("select nextval('rota.number') from generate_series(1, %s::int)", [count]))
     ]
 
 
-def event_view() -> Steps[EventView]:
+def event_view() -> Queries[EventView]:
     """The state of each type, and how many events wait."""
     on = {name for (name,) in (yield Query(ON))}
     (waiting,) = yield Query(WAITING)
@@ -116,7 +116,7 @@ def event_view() -> Steps[EventView]:
 
 
 @transaction()
-def drop_excess() -> Steps[list[str]]:
+def drop_excess() -> Queries[list[str]]:
     """Deletes the oldest events if too many wait. Returns lines for the log."""
     ((dropped,),) = yield Query(DROP, [values.MOST_EVENTS])
     return values.dropped_events(dropped)

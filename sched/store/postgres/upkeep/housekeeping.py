@@ -15,10 +15,10 @@ from rota.sched.store.postgres.steps import steps, streams
 from rota.sched.store.postgres.upkeep.clock_changes import OLD_RULES, apply_zone_rules, follow_clock
 from rota.sched.store.postgres.upkeep.drop_old_history import drop_history
 from rota.sched.store.postgres.upkeep.events import drop_excess
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 from rota.sched.timing.zones import zone_source
 lazy from rota.sched.store.postgres.base import Base
-lazy from rota.sched.store.protocol import AsyncLink, DropQueues
+lazy from rota.sched.store.protocol import AsyncStoreConnection, DropQueues
 
 # Deletes queues that have no jobs, runs or workers.
 # A submit may add a job to a queue while the queue's row is being deleted. Claims and the status would then miss the
@@ -76,21 +76,21 @@ except select name from rota.queue order by 1 on conflict do nothing
 """
 
 
-async def drop_queues(link: AsyncLink, drop: DropQueues) -> list[str]:
+async def drop_queues(connection: AsyncStoreConnection, drop: DropQueues) -> list[str]:
     """Deletes unused queues. The broker's queues go first, so that none is left behind if this process dies halfway."""
-    unused = await link.run(_find())
-    gone = await link.run(_forget(await drop(unused))) if unused else []
+    unused = await connection.run(_find())
+    gone = await connection.run(_forget(await drop(unused))) if unused else []
     return [f"deleted queues without jobs or workers: {', '.join(gone)}"] if gone else []
 
 
-@transaction(pinned=True)
-def _find() -> Steps[list[str]]:
+@transaction(use_indexes=True)
+def _find() -> Queries[list[str]]:
     yield Query(RESTORE)
     return [name for (name,) in (yield Query(UNUSED))]
 
 
-@transaction(pinned=True)
-def _forget(names: Sequence[str]) -> Steps[list[str]]:
+@transaction(use_indexes=True)
+def _forget(names: Sequence[str]) -> Queries[list[str]]:
     """Deletes the rows of queues that are still unused. Returns their names."""
     return sorted([name for (name,) in (yield Query(FORGET, [list(names)]))])
 
@@ -113,30 +113,32 @@ from rota.duty where name = 'retention' or name = 'recovery' and ran_at > clock_
 """
 
 
-async def keep_house(store: Base, link: AsyncLink, keep: float | None, drop: DropQueues) -> list[str]:
+async def run_housekeeping(
+    store: Base, connection: AsyncStoreConnection, keep: float | None, drop: DropQueues
+) -> list[str]:
     """Does one round of housekeeping, and returns lines for the log.
 
     Every scheduler corrects stored times, because only a host with the newest zone rules and holidays can apply them. The rest is
     skipped if another scheduler has just done it. If a scheduler dies halfway, the next round of any scheduler does the
     rest.
     """
-    old_rules, expecting, since, last_keep, unset = await link.run(_last_round())
-    lines = await apply_zone_rules(link) if old_rules else []
+    old_rules, expecting, since, last_keep, unset = await connection.run(_last_round())
+    lines = await apply_zone_rules(connection) if old_rules else []
     if since < -STEP_SECONDS:
-        lines += await follow_clock(link, -since)
-    lines += await sweep_all(store, link)
-    await link.run(forget_pause_of_all(store))
+        lines += await follow_clock(connection, -since)
+    lines += await sweep_all(store, connection)
+    await connection.run(forget_pause_of_all(store))
     if last_keep is None or (keep is not None and (unset or keep < last_keep)):
         recent = 0
     else:
         recent = RECENT_SECONDS if unset or keep == last_keep else SHORTER_SECONDS
     if not 0 <= since < recent:
         if expecting:  # before old successes are dropped
-            lines += await link.run(transaction()(find_overdue)(store))
-        lines += await drop_queues(link, drop)
+            lines += await connection.run(transaction()(find_overdue)(store))
+        lines += await drop_queues(connection, drop)
         used = keep or last_keep or HISTORY_SECONDS
-        lines += await drop_history(store, link, used, unset=keep is None)
-        lines += await link.run(drop_excess())
+        lines += await drop_history(store, connection, used, unset=keep is None)
+        lines += await connection.run(drop_excess())
         for forget in (
             mailboxes.forget(),
             run_starts.forget(),
@@ -144,13 +146,13 @@ async def keep_house(store: Base, link: AsyncLink, keep: float | None, drop: Dro
             streams.forget(used),
             forget_late(store, used),
         ):
-            while await link.run(forget):
+            while await connection.run(forget):
                 pass
     return lines
 
 
 @transaction()
-def _last_round() -> Steps[tuple[bool, bool, float, float | None, bool | None]]:
+def _last_round() -> Queries[tuple[bool, bool, float, float | None, bool | None]]:
     """Returns five facts that decide what this round has to do.
 
     They are whether older zone rules computed the next time of any schedule, whether any schedule has an `expect` and

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from rota.sched.model.expect import Expected
 from rota.sched.store.common.overdue import LISTED, Expecting
 from rota.sched.store.postgres.fragments.columns import tick
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Queries, Query
 
 LOCK = f"""
 select {tick("clock_timestamp()")}, {tick("ran_at")} from rota.duty where name = 'retention' for update
@@ -48,17 +48,17 @@ from unnest(%s::uuid[], %s::text[]) late(id, reason) join rota.job j on j.id = l
 """
 
 
-def lock_expected() -> Steps[tuple[str, str]]:
+def lock_expected() -> Queries[tuple[str, str]]:
     ((now, last),) = yield Query(LOCK)
     return now, last
 
 
-def expecting(after: str, now: str) -> Steps[list[Expecting]]:
+def expecting(after: str, now: str) -> Queries[list[Expecting]]:
     rows = yield Query(EXPECTING, {"after": after, "now": now})
     return [Expecting._make([*job, known and Expected(**known), end]) for *job, known, end in rows]
 
 
-def write_expected(found: Mapping[str, Expected | None]) -> Steps[None]:
+def write_expected(found: Mapping[str, Expected | None]) -> Queries[None]:
     if gone := [job_id for job_id, each in found.items() if each is None]:
         yield Query("delete from rota.expected where job_id = any(%s::uuid[])", [gone])
     if rows := [(job_id, *each) for job_id, each in found.items() if each]:
@@ -66,5 +66,5 @@ def write_expected(found: Mapping[str, Expected | None]) -> Steps[None]:
         yield Query(WRITE, {name: [row[n] for row in rows] for n, name in enumerate(names)})
 
 
-def add_overdue_events(reasons: Mapping[str, str]) -> Steps[None]:
+def add_overdue_events(reasons: Mapping[str, str]) -> Queries[None]:
     yield Query(ADD_EVENTS, [list(reasons), list(reasons.values())])

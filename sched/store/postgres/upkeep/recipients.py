@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from rota.sched.store.postgres.fragments.arrays import array
 from rota.sched.store.postgres.upkeep.events import PUBLISHES
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, transaction
 from rota.sched.store.values import Recipient
 
 _COLUMNS = ", ".join(Recipient._fields)
@@ -27,7 +27,7 @@ from (select * from woken union all select * from due where id not in (select id
 
 
 @transaction()
-def keep_recipients(kept: Sequence[Recipient], forgotten: Sequence[str] = ()) -> Steps[None]:
+def keep_recipients(kept: Sequence[Recipient], forgotten: Sequence[str] = ()) -> Queries[None]:
     if kept:
         yield Query(KEEP, [json.dumps([each._asdict() for each in kept])])
     if forgotten:
@@ -35,5 +35,5 @@ def keep_recipients(kept: Sequence[Recipient], forgotten: Sequence[str] = ()) ->
 
 
 @transaction(single=True, again=True)
-def due_recipients(member: int, most: int) -> Steps[list[Recipient]]:
-    return [Recipient(*row) for row in (yield Query(DUE, {"member": member, "most": most}))]
+def due_recipients(node: int, most: int) -> Queries[list[Recipient]]:
+    return [Recipient(*row) for row in (yield Query(DUE, {"node": node, "most": most}))]

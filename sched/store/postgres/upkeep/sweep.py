@@ -1,6 +1,6 @@
-"""Sweeps: schedulers find dead *members* (schedulers and workers), and recover the runs that are stuck.
+"""Sweeps: schedulers find dead *nodes* (schedulers and workers), and recover the runs that are stuck.
 
-Every scheduler sweeps with each heartbeat. A sweep declares silent members dead, returns the runs of dead workers to the queue,
+Every scheduler sweeps with each heartbeat. A sweep declares silent nodes dead, returns the runs of dead workers to the queue,
 publishes runs again if their message is lost, and ends runs that are too late to begin.
 
 The statements of a sweep commit one by one. Each skips locked rows, and changes a run only if it still has the same
@@ -25,7 +25,7 @@ from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL
 from rota.sched.store.postgres.jobs.on_conflict import drop_stopped
 from rota.sched.store.postgres.limits.limits import REQUEST_RENEWAL
 from rota.sched.store.postgres.runs.earlier import REACHED
-from rota.sched.store.transaction import Query, Rows, Steps, transaction
+from rota.sched.store.transaction import Queries, Query, Rows, transaction
 from rota.sched.store.values import Swept
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.store.postgres.base import Base
@@ -37,8 +37,8 @@ PORTION = 5000
 # the pauses between them.
 _SETTLED = "turn.at - interval '5 min'"
 
-# This is one statement, so that no time passes between checking the last sweep and declaring members dead. FOR UPDATE
-# conflicts with the lock that a member holds on its own row while it claims jobs or begins runs. Such a member is
+# This is one statement, so that no time passes between checking the last sweep and declaring nodes dead. FOR UPDATE
+# conflicts with the lock that a node holds on its own row while it claims jobs or begins runs. Such a node is
 # skipped, and the next sweep checks it.
 TURN = f"""
 with turn as materialized (
@@ -78,17 +78,17 @@ took as (
 )
 select turn.scan, array(select id from dead order by id), exists (select from rota.order_line) from turn
 """
-"""Returns whether to scan the runs, the newly dead members, and whether an order key is in use.
+"""Returns whether to scan the runs, the newly dead nodes, and whether an order key is in use.
 
 Returns no row if another scheduler is running this statement.
 
-- If the last sweep was more than a lease ago, members may have been unable to send heartbeats. All members whose last heartbeat
+- If the last sweep was more than a lease ago, nodes may have been unable to send heartbeats. All nodes whose last heartbeat
   is old, or in the future, get a new lease.
 - Sweeps are normally less than half a lease apart. The rest of a longer gap is a `stall` of the store, and is added to the old
   heartbeats. It is stored, because another scheduler may sweep before the next heartbeat arrives.
 - If the last sweep is in the future, the clock was set back. That time is copied to the row `retention`, so that
   housekeeping notices the change.
-- A scan of the runs is due after a member has ended, and every `after / 4` seconds.
+- A scan of the runs is due after a node has ended, and every `after / 4` seconds.
 - Each scan moves `low` up to the oldest `claimed_at` of a live run, so later scans skip the ended runs before it (ALIVE
   in fragments/conditions.py).
 """
@@ -106,7 +106,7 @@ _DRAINED = f"exists (select from rota.member d where d.id = r.owner and not (d.s
 # publishing are skipped. The wait doubles each time (rule 7 in docs/explanation/protocol.md). Otherwise sweeps could
 # replace a slow message again and again, each time before it arrives.
 #
-# This statement only reads. If it also changed the runs, it could combine an old view of the members with a new version of a
+# This statement only reads. If it also changed the runs, it could combine an old view of the nodes with a new version of a
 # run, and take the run from its new owner.
 LOST = f"""
 with newest as materialized (
@@ -214,8 +214,8 @@ _MOVES = {
 }
 
 
-@transaction(pinned=True, single=True, again=True)
-def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Steps[Swept]:
+@transaction(use_indexes=True, single=True, again=True)
+def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Queries[Swept]:
     """Runs one sweep. If there is nothing to do, a sweep is a single statement."""
     turn = yield Query(TURN, {"lease": lease, "after": after})
     scan, dead, any_line = turn[0] if turn else (False, [], False)
@@ -242,8 +242,8 @@ def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Step
     return Swept.of(dead, {event: len(rows) for event, rows in done.items()}, died)
 
 
-@transaction(pinned=True)
-def redispatch(refs: Sequence[tuple[RunKey, int]]) -> Steps[int]:
+@transaction(use_indexes=True)
+def redispatch(refs: Sequence[tuple[RunKey, int]]) -> Queries[int]:
     return len((yield Query(READY, _named([(*key, dispatch, None) for key, dispatch in refs], "given up"))))
 
 

@@ -1,1 +1,0 @@
-"""Code shared by schedulers and workers, which Rota calls *members*: settings, membership, heartbeats and metrics."""
