@@ -27,7 +27,7 @@ where d.datname = current_database() and query not like '%%pg_stat_statements%%'
 _COUNTS = "select count(*)::int from (select from rota."
 FRAME = "begin, set, commit"
 """The name for all statements that begin, configure or end a transaction."""
-SWEEP = ("turn", "lost", "requeue", "cancel", "poison", "expire", "again")
+SWEEP = ("take_duty", "lost", "requeue", "cancel", "poison", "expire", "again")
 """The statements of a sweep, by name."""
 BROKERS = ("publish", "hand", "take", "announce", "pass_on", "give_back", "depths")
 """The frequent statements of the broker in the store."""

@@ -26,7 +26,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from rota.sched.base.errors import Unreachable
-from rota.sched.broker.protocol import MOST_HELD, Consumer
+from rota.sched.broker.protocol import MOST_UNACKED, Consumer
 from rota.sched.broker.topology import work_queue
 from rota.sched.node.lifecycle import set_within
 lazy from rota.sched.handlers.handler import Handler
@@ -40,9 +40,9 @@ log = logging.getLogger(__name__)
 WIDE = 1000
 """The largest prefetch, in runs. It is enough for two batches of the store."""
 RESERVE = 100
-"""A growing prefetch stays this far below MOST_HELD, to leave room for messages that are on their way.
+"""A growing prefetch stays this far below MOST_UNACKED, to leave room for messages that are on their way.
 
-MOST_HELD is the number of unacknowledged messages above which some providers close the connection.
+MOST_UNACKED is the number of unacknowledged messages above which some providers close the connection.
 """
 AHEAD_SECONDS = 0.4
 """A worker should hold the messages that will begin within this time.
@@ -167,7 +167,7 @@ class Prefetch:
             if next_ != current and not (full or self.settings.prefetch):
                 # The messages that the worker already holds do not count towards the new prefetch, but they do count
                 # towards the broker's limit.
-                next_ = max(least, min(next_, MOST_HELD - RESERVE - (self.consumer.held + promised - current)))
+                next_ = max(least, min(next_, MOST_UNACKED - RESERVE - (self.consumer.held + promised - current)))
             if next_ != current:
                 sizes[queue], promised = next_, promised + next_ - current
             keep[queue] = kept if full else next_

@@ -67,7 +67,7 @@ class Suspects:
         """Gives a suspect the turn. If that is not possible now, its message comes again later, perhaps to another worker."""
         now = time.monotonic()
         if self.turn is None and (now >= self._rested or not self.slots.running):
-            if self.locks.take(Lock.TURN) and self.locks.take(Lock.PAUSE):
+            if self.locks.take(Lock.SUSPECT_LOCK) and self.locks.take(Lock.PAUSE):
                 log.warning(
                     "run %s may have crashed two workers: pausing new runs on this worker, so that it runs alone",
                     delivered.key,
@@ -75,7 +75,7 @@ class Suspects:
                 self.turn, self._waiting, self._last_refusal = delivered.key, delivered, -math.inf
                 self._pause_ends = now + 2 * PROVEN_SECONDS  # another process may hang
                 return
-            self.locks.release(Lock.TURN)
+            self.locks.release(Lock.SUSPECT_LOCK)
         if now - self._last_refusal > ALONE_SECONDS:
             self._first_refusal = now
         self._last_refusal = now

@@ -56,7 +56,7 @@ def revoke(task_id: str, *, terminate: bool, again: bool = True) -> None:
     """
     client, found = default.clients_of(None).blocking, False
     if not default.depth():  # a cancel joins Django's transaction, and no other
-        sending.refuse_if_held_back([task_id], "revoke")
+        sending.refuse_if_deferred([task_id], "revoke")
     uncommitted = task_id in sending.sent_in_transactions() and default.depth()
     for target, view in _jobs_with(sending.keys_of(task_id) if uncommitted else sending.used_keys(task_id)):
         row = view and (view.job or next(iter(view.runs), None))

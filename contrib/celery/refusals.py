@@ -20,10 +20,10 @@ def refuse_other_broker(celery: Any) -> None:
             )
 
 
-def _unless_held_back(wait: Callable[..., Any], result: Any, *args: Any, **options: Any) -> Any:
+def _unless_deferred(wait: Callable[..., Any], result: Any, *args: Any, **options: Any) -> Any:
     """Refuses to wait for a result whose task, or a task before it, cannot start until the caller commits."""
     if not getattr(result, "ignored", False):
-        sending.refuse_if_held_back(_ids(result), "wait for")
+        sending.refuse_if_deferred(_ids(result), "wait for")
     return wait(result, *args, **options)
 
 
@@ -36,5 +36,5 @@ def _ids(result: Any) -> Iterator[str]:
 
 
 def install() -> None:
-    replace("celery.result:AsyncResult.get", _unless_held_back)
-    replace("celery.result:ResultSet.iter_native", _unless_held_back)
+    replace("celery.result:AsyncResult.get", _unless_deferred)
+    replace("celery.result:ResultSet.iter_native", _unless_deferred)

@@ -230,7 +230,7 @@ def sent_in_transactions() -> deque[str]:
     return vars(_THREAD).setdefault("sent", deque(maxlen=10_000))  # type: ignore[no-any-return]
 
 
-def refuse_if_held_back(task_ids: Iterable[str], verb: str) -> None:
+def refuse_if_deferred(task_ids: Iterable[str], verb: str) -> None:
     """Raises UsageError if one of these tasks is stored only when the caller's transaction or task ends."""
     sender, sent = SENDER.get(), set(sent_in_transactions() if any(transaction()) else ())
     deferred = {each.task_id for each in sender.later} if sender else set()

@@ -196,7 +196,7 @@ class DjangoTransaction(HandlerTransaction):
             self.database.run_and_clear_commit_hooks()
 
     def _begin(self) -> SyncOrAsync[None]:
-        yield from self.pools.line.take_turn(self._attempt, self._connect_django, awaited=False)
+        yield from self.pools.line.call_in_line(self._attempt, self._connect_django, awaited=False)
         self._enter_block()
         self._connection = yield self.database.connection
 

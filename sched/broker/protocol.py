@@ -23,7 +23,7 @@ type OnUp = Callable[[], Awaitable[None]]
 """A callback that a connection awaits after each connect. It can declare exchanges and queues."""
 type OnMessage = Callable[[Delivery], None]
 
-MOST_HELD = 1000
+MOST_UNACKED = 1000
 """Some providers end a connection that has more unacknowledged deliveries than this."""
 
 

@@ -21,7 +21,7 @@ from typing import Any, ClassVar
 from rota.sched.base.errors import RotaError, Unreachable
 from rota.sched.broker import parked
 from rota.sched.broker.messages import Delivery, Outgoing, Publish
-from rota.sched.broker.protocol import MOST_HELD, Consumer, Ordering, Publisher
+from rota.sched.broker.protocol import MOST_UNACKED, Consumer, Ordering, Publisher
 from rota.sched.node.lifecycle import Backoff
 lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 lazy from rota.sched.store.transaction import Transaction
@@ -29,7 +29,7 @@ lazy from rota.sched.store.transaction import Transaction
 log = logging.getLogger(__name__)
 
 
-BATCH = MOST_HELD // 2
+BATCH = MOST_UNACKED // 2
 """The prefetch, and so the size limit of a batch.
 
 Two inboxes share a connection, so each gets half of the unacknowledged deliveries that some providers allow on it.

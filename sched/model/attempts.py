@@ -167,7 +167,7 @@ class End(NamedTuple):
     progress: the attempt continues. `result` is a progress report for people.
     undo_loss: undoes a loss. A scheduler has counted this attempt's worker as lost, but the worker had only lost its connection. The
         store subtracts that loss, so that it does not help to mark the run as one that crashes workers.
-    step: the attempt continues. The step named `reason` has this `result`, `number`, `turn` and `after_turn`, and took
+    step: the attempt continues. The step named `reason` has this `result`, `number`, `outcome_number` and `after_outcome`, and took
         `seconds`. The store resets the run's count of attempts. With `redispatch`, it also restarts the run's time
         limit for retries (`retry_for`). It rejects a step that it already has.
 
@@ -193,8 +193,8 @@ class End(NamedTuple):
     waits: bool = False
     number: int = 0
     sleeps: str | None = None
-    turn: int = 0
-    after_turn: int = 0
+    outcome_number: int = 0
+    after_outcome: int = 0
 
     @property
     def dies(self) -> bool:

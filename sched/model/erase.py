@@ -65,7 +65,7 @@ def without_rules(limits: Mapping[str, StoredLimit], tenant: str) -> dict[str, S
     return changed
 
 
-def without_turns(limit: StoredLimit, tenant: str, now: datetime) -> StoredLimit:
+def without_rotation(limit: StoredLimit, tenant: str, now: datetime) -> StoredLimit:
     """Drops a limit's notes of the keys that it has served last, which may be the tenant or one of its arguments.
 
     The keys then start a new round of turns (`LineName`). Other keys keep the starts that their rates have planned (`Gauge`).

@@ -82,7 +82,7 @@ def _ticks(stored: str, cursor: str, calendar: Calendar | None) -> _Ticks | None
 
 
 @lru_cache(maxsize=8192)
-def takes_turns(schedule: str | None) -> bool:
+def forbids_overlap(schedule: str | None) -> bool:
     """Whether a stored schedule restricts overlap, so that planning its ticks needs the number of its live runs."""
     try:
         return bool(json.loads(schedule or "{}").get("overlap", "allow") != "allow")
@@ -120,11 +120,11 @@ class Beside(NamedTuple):
 
     since: when the oldest of its regular live runs was claimed, or stopped being held. None if all of them are held, or
         there are none. For a sleeping run it is the tick, because the run's claim time is set to its wake-up time.
-    has_turn: one of the backfilled runs has the turn.
+    goes_next: one of the backfilled runs has the turn.
     """
 
     since: datetime | None
-    has_turn: bool = True
+    goes_next: bool = True
 
     def blocks(self, schedule: Schedule, tick: datetime, live: int, now: datetime, missed: int | None) -> bool:
         """Whether `overlap="skip"` skips a tick during a backfill.
@@ -243,7 +243,7 @@ class TickPlan:
             later = cursor and due_time(schedule, due.job_id, cursor, cursor)
             self.take(due.job_id, Advance((), (), cursor, later, due.missed), schedule)
             return
-        if beside and beside.has_turn and not live and skips_late(schedule):
+        if beside and beside.goes_next and not live and skips_late(schedule):
             self.held.append(due.job_id)  # only after the wait can the plan tell whether the tick is too late
             return
         if beside and schedule.overlap == "skip" and not skips_late(schedule):
@@ -256,7 +256,7 @@ class TickPlan:
             step = replace(step, runs=tuple(run for run in step.runs if not ran_early(run.at, due.ahead)))
             if step.next is not None and ran_early(step.next, due.ahead):
                 step = replace(step, next=last, due=due_time(schedule, due.job_id, last, cursor))
-        if live and step.runs and beside and not beside.has_turn:
+        if live and step.runs and beside and not beside.goes_next:
             self.yielding.append(due.job_id)
         if live and step.runs and schedule.overlap in {"wait", "cancel_other"}:
             self.held.append(due.job_id)

@@ -87,9 +87,9 @@ class Run(NamedTuple):
     lineage: an entry for each redrive of the run.
     audits: how often the run's message seemed to be lost.
     unknown_since: when a worker first lacked the run's handler.
-    limits: the limits that the run has to pass (`rota.sched.model.limits.gates`).
+    limit_group: the limits that the run has to pass (`rota.sched.model.limits.gates`).
     backfill: who has backfilled the tick, and why it was missed.
-    given_turn_at: since when a held backfilled run goes before the next tick of its schedule (`planning.Beside`).
+    promoted_at: since when a held backfilled run goes before the next tick of its schedule (`planning.Beside`).
     app: the app whose code declares the run's schedule.
     predecessor: the job that this run's job has replaced, and for whose end the run waits.
     reported_death, reported_handler: for an `on_dead` job and its descendants, the run that died, and its handler.
@@ -130,7 +130,7 @@ class Run(NamedTuple):
     ended_at: str | None = None
     reason: str | None = None
     result: str | None = None
-    limits: str | None = None
+    limit_group: str | None = None
     backfill: str | None = None
     app: str | None = None
     predecessor: str | None = None
@@ -138,7 +138,7 @@ class Run(NamedTuple):
     reported_handler: str | None = None
     order_key: str | None = None
     waits_for: WaitsFor | None = None
-    given_turn_at: str | None = None
+    promoted_at: str | None = None
 
     @property
     def key(self) -> RunKey:
@@ -177,9 +177,9 @@ class Run(NamedTuple):
         A sleeping run does not count against its limits, so `limits` is cleared. It stays only if it has an entry with
         the prefix JOB, which records that the run must not overlap other runs of its job, or of a job that it replaced.
         """
-        limits = self.limits if f'["{JOB}' in (self.limits or "") else None
+        limits = self.limit_group if f'["{JOB}' in (self.limit_group or "") else None
         run = self._replace(state="sleeping", waits_for="time" if at else "signal", retry_at=at, ready_at=at)
-        return run._replace(due_at=at or self.due_at, expires_at=None, attempt=0, losses=0, limits=limits)
+        return run._replace(due_at=at or self.due_at, expires_at=None, attempt=0, losses=0, limit_group=limits)
 
     @property
     def _next_claim(self) -> str | None:
@@ -197,19 +197,19 @@ class Run(NamedTuple):
         claimed_at = now if self.state == "held" else self._next_claim
         again = self._replace(state="waiting", dispatch=number, scheduler=scheduler, dispatched_at=now, waits_for=None)
         return again._replace(
-            fence=None, owner=None, retry_at=None, ready_at=None, claimed_at=claimed_at, given_turn_at=None
+            fence=None, owner=None, retry_at=None, ready_at=None, claimed_at=claimed_at, promoted_at=None
         )
 
-    def held(self, limits: str, waits_for: WaitsFor = "limit") -> Run:
+    def held(self, limit_group: str, waits_for: WaitsFor = "limit") -> Run:
         """The run waits until its limits have room, or for the end of a pause."""
-        run = self._replace(state="held", waits_for=waits_for, limits=limits, claimed_at=self._next_claim)
-        return run._replace(dispatch=None, fence=None, owner=None, retry_at=None, ready_at=None, given_turn_at=None)
+        run = self._replace(state="held", waits_for=waits_for, limit_group=limit_group, claimed_at=self._next_claim)
+        return run._replace(dispatch=None, fence=None, owner=None, retry_at=None, ready_at=None, promoted_at=None)
 
     def withdrawn(self, now: str) -> Run:
         """Invalidates the run's message. The run returns to the schedulers, and has to pass its limits again."""
         state = "waiting" if self.state == "held" else self.state
-        run = self._replace(state=state, waits_for=None, given_turn_at=None)
-        return run._replace(dispatch=None, ready_at=max(now, self.retry_at or now), limits=None)
+        run = self._replace(state=state, waits_for=None, promoted_at=None)
+        return run._replace(dispatch=None, ready_at=max(now, self.retry_at or now), limit_group=None)
 
     def hastened(self, now: str) -> Run:
         """A user ends the wait for a retry. The delayed message is no longer valid, and the run passes its limits again."""
@@ -258,7 +258,7 @@ class Run(NamedTuple):
             self.catchup,
             self.missed,
             any(error.get("type") == "LoopBlocked" for error in errors if isinstance(error, dict)),
-            self.limits is not None,
+            self.limit_group is not None,
             errors[-1].get("unknown_at") if errors and isinstance(errors[-1], dict) else None,
             self.errors is not None or self.backfill is not None,
             order_key=self.order_key,
@@ -365,7 +365,7 @@ class Run(NamedTuple):
 
         A run with limits keeps none: it no longer counts against them, so its old message must not begin it any more.
         """
-        return None if self.limits else self.dispatch
+        return None if self.limit_group else self.dispatch
 
     def recovered(
         self,
@@ -436,7 +436,7 @@ class Run(NamedTuple):
         """
         if priority_of(self.policy):
             return ""
-        return min(self.sent, self.scheduled_for) if self.limits or self.order_key else self.sent
+        return min(self.sent, self.scheduled_for) if self.limit_group or self.order_key else self.sent
 
     def published_again(self, why: Literal["adopt", "missing", "given up"], now: str) -> Run:
         """The run has lost its message, so a scheduler publishes another. A retry keeps its time."""
@@ -457,7 +457,7 @@ class Run(NamedTuple):
             why = f"no worker of queue {self.queue} has had handler {self.handler[:101]} for {duration_text(after)}"
             return self.ended("dead", f"unknown handler: {why}", now)
         run = self._replace(unknown_since=self.unknown_since or now)
-        if self.limits is None or only_alone(self.limits):
+        if self.limit_group is None or only_alone(self.limit_group):
             return run
         again = max(shifted(now, pause_without_handler(after)), self.retry_at or "")
         return run._replace(state="retrying", dispatch=None, retry_at=again, ready_at=again)
@@ -506,7 +506,7 @@ class Run(NamedTuple):
             missed=self.missed,
             errors=self.errors,
             backfill=self.backfill,
-            limits=self.limits,
+            limit_group=self.limit_group,
             lineage=json.dumps([*json.loads(self.lineage or "[]"), entry]),
         )._replace(ready_at=ready, args=args or self.args, policy=policy)
 

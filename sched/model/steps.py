@@ -57,8 +57,8 @@ class Step(NamedTuple):
     until, signals: the timeout of a wait, and the signals that end it earlier. None for a step that calls a function.
     waits_for: `signal` for a wait without a timeout, which has no `until`. Otherwise None.
     signal_name: the signal that has ended the wait. Its value is the result.
-    turn: its place in the order in which the handler gets the outcomes. None in a row of version 0.5.
-    after_turn: the highest turn that the handler had got when the step began. Later outcomes cannot have affected it.
+    outcome_number: its place in the order in which the handler gets the outcomes. None in a row of version 0.5.
+    after_outcome: the highest turn that the handler had got when the step began. Later outcomes cannot have affected it.
     call_of: in the row of a call, the name of its step.
     error, attempts: the latest error of a call, as masked text, and how often the function has failed. A stored error
         has its data in `result`. A call that has ended without an error was cancelled.
@@ -75,8 +75,8 @@ class Step(NamedTuple):
     until: str | None = None
     signals: list[str] | None = None
     signal_name: str | None = None
-    turn: int | None = None
-    after_turn: int | None = None
+    outcome_number: int | None = None
+    after_outcome: int | None = None
     call_of: str | None = None
     error: str | None = None
     attempts: int | None = None
@@ -127,7 +127,7 @@ class Step(NamedTuple):
     @property
     def seen_at(self) -> int:
         """Its turn, or its number if it has none."""
-        return self.number if self.turn is None else self.turn
+        return self.number if self.outcome_number is None else self.outcome_number
 
 
 def call_name(name: str, occurrence: int) -> str:
@@ -143,7 +143,7 @@ BY_NAME = " by name"
 
 def leaving_out(name: str, up_to: int, **fields: object) -> Step:
     """The row CHECKPOINTED or BY_NAME. It has no number, so no redrive deletes it."""
-    return Step(name, 0, "", None, json.dumps({"up_to": up_to, **fields}), after_turn=0)
+    return Step(name, 0, "", None, json.dumps({"up_to": up_to, **fields}), after_outcome=0)
 
 
 def timer_name(number: int) -> str:
@@ -155,8 +155,10 @@ def in_turns(steps: Iterable[Step]) -> list[Step]:
     latest, places = 0, []
     outcomes = [step for step in steps if step.ended_at and (step.error or step.call_of is None)]
     for n, step in enumerate(sorted(outcomes, key=attrgetter("ended_at", "number"))):
-        latest = max(latest, step.turn or 0)
-        places.append((latest if step.turn is None else step.turn, step.turn is None, n, step))
+        latest = max(latest, step.outcome_number or 0)
+        places.append(
+            (latest if step.outcome_number is None else step.outcome_number, step.outcome_number is None, n, step)
+        )
     return [place[-1] for place in sorted(places)]
 
 
@@ -165,7 +167,7 @@ class Wait(NamedTuple):
 
     seconds: the timeout. None if there is none.
     renews: the end of the wait restarts the run's time limit for retries (`retry_for`).
-    turn, after_turn: as in `Step`.
+    turn, after_outcome: as in `Step`.
     over: the worker itself has waited for the whole timeout. That matters in a sandbox, whose clock stands still.
     """
 
@@ -174,8 +176,8 @@ class Wait(NamedTuple):
     signals: list[str]
     seconds: float | None
     renews: bool = False
-    turn: int | None = None
-    after_turn: int | None = None
+    outcome_number: int | None = None
+    after_outcome: int | None = None
     over: bool = False
 
 

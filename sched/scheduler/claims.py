@@ -11,7 +11,7 @@ Each statement commits on its own. pacing.py has the timers, lanes.py the waterm
 
 The store *holds* runs that have limits, and `fire` starts them later. That doubles their cost. So an awake scheduler first
 checks whether the limits of the jobs that it claimed last have room for a whole batch of further jobs. It checks under the
-lock that guards all starts of held runs (`lock_turns`), and then starts the runs of these limits in the same transaction.
+lock that guards all starts of held runs (`lock_limits`), and then starts the runs of these limits in the same transaction.
 """
 
 import math
@@ -111,14 +111,14 @@ def _claim(store: LaneStore, me: SchedulerState, closed: Collection[str], limit:
 
 
 def _claim_with_room(store: LaneStore, me: SchedulerState, limit: int) -> Queries[Claimed]:
-    """Claims jobs under the lock of limits (`lock_turns`), and publishes at once those whose limits have room.
+    """Claims jobs under the lock of limits (`lock_limits`), and publishes at once those whose limits have room.
 
     It does not poll. A poll updates the scheduler's row in `node`, which a change of limits locks, too.
     """
     if time.monotonic() >= me.urgent_at:
         me.urgent.found = bool(me.urgent.crowded or (yield from due_lanes(store)))
         me.urgent.at = 0.0 if me.urgent.found else time.monotonic() + pacing.URGENT_SECONDS
-    rooms = yield from free_room(store, me.held.limits, (yield from store.lock_turns()))
+    rooms = yield from free_room(store, me.held.limits, (yield from store.lock_limits()))
     roomy = {name: room for name, room in rooms.items() if room >= min(limit, 2 * me.held.claimed)}
     if not roomy:
         me.held.tight_until = time.monotonic() + pacing.TIGHT_SECONDS
@@ -266,7 +266,7 @@ def _admit(store: LaneStore, me: SchedulerState, most: int) -> Queries[list[Disp
     """Starts held runs whose limits have room."""
     held = me.held
     renewing = yield from catch_up(store)
-    now = yield from store.lock_turns()
+    now = yield from store.lock_limits()
     held.bookmarks.scan_pause = BUSY_SCAN_PAUSE if time.monotonic() < me.load.backlog_until else SCAN_PAUSE
     admitted = yield from store.admit(me.node, held.bookmarks, {queue for _, queue in me.schedules}, now, most)
     held.any, held.at = (True, 0.0) if renewing else (held.bookmarks.any_held, time.monotonic() + admitted.wait)

@@ -87,7 +87,7 @@ class Taken(NamedTuple):
     """The result of `take_jobs` and `take_ready`.
 
     runs: each run with its due time, which ascends in each lane. A held run has the dispatch number 0.
-    gates: the column `limits` of these runs. `held` has that of each held one.
+    gates: the column `limit_group` of these runs. `held` has that of each held one.
     full: the size of the arguments has ended the statement before its limit.
     any_limit: whether the store has a limit.
     """
@@ -191,7 +191,7 @@ class LaneStore(Store, Protocol):
     def admit(
         self, node: int, bookmarks: Bookmarks, queues: Collection[str], now: datetime, most: int
     ) -> Queries[Admitted]:
-        """Starts held runs whose limits have room. `now` is the result of `lock_turns`."""
+        """Starts held runs whose limits have room. `now` is the result of `lock_limits`."""
 
     def advance_schedules(
         self, node: int, parts: Sequence[int], walk: Walk, limit: int, *, any_free: bool

@@ -17,12 +17,12 @@ from rota.sched.base.errors import RotaError, Unreachable
 from rota.sched.store.first_use import load_all
 from rota.sched.store.protocol import PATIENCE, AsyncStoreConnection, Store
 from rota.sched.store.shared_connections import still_waiting
-from rota.sched.store.timed_lock import Turns
+from rota.sched.store.timed_lock import TimedLock
 from rota.sched.store.transaction import Transaction, ping
 
 BUSY_RATE = 15
 """A part is busy if it runs this many transactions within a second."""
-TURN_SECONDS = 0.05
+SHARED_SECONDS = 0.05
 """A part opens its own connection if it has waited this many seconds for the shared one."""
 BUSY_SECONDS = 10.0
 REFUSED_SECONDS = 2.0
@@ -39,7 +39,7 @@ class NodeConnections:
         load_all()
         self.store = store
         self._shared = store.async_connection(kind)
-        self._turn = Turns()
+        self._lock = TimedLock()
         self._used_at = time.monotonic()
         self.parts: list[_Part] = []
 
@@ -78,20 +78,20 @@ class NodeConnections:
                 alarm.clear()
                 for part in self.parts:
                     await part.close_if_idle()
-                if due and await self.take_turn(0.0):
+                if due and await self.acquire(0.0):
                     with suppress(RotaError):  # the parts report an outage
-                        await self.run_in_turn(ping())
+                        await self.run_in_order(ping())
 
-    async def take_turn(self, seconds: float) -> bool:
-        """Reserves the shared connection for `run_in_turn`. Returns False if it does not get free in time."""
-        return await self._turn.take(seconds)
+    async def acquire(self, seconds: float) -> bool:
+        """Reserves the shared connection for `run_in_order`. Returns False if it does not get free in time."""
+        return await self._lock.take(seconds)
 
-    async def run_in_turn[T](self, txn: Transaction[T]) -> T:
+    async def run_in_order[T](self, txn: Transaction[T]) -> T:
         self._used_at = time.monotonic()
         try:
             return await self._shared.run(txn)
         finally:
-            self._turn.release()
+            self._lock.release()
 
 
 class _Part:
@@ -99,7 +99,7 @@ class _Part:
 
     def __init__(self, connections: NodeConnections, own: AsyncStoreConnection) -> None:
         self._connections, self._own = connections, own
-        self._order = Turns()
+        self._order = TimedLock()
         self._busy_until = self._refused_until = self._counted_since = 0.0
         self._count = 0
 
@@ -124,8 +124,8 @@ class _Part:
                     if not error.at_limit:
                         raise
                     self._refused_until = time.monotonic() + REFUSED_SECONDS
-            elif await connections.take_turn(max(TURN_SECONDS, self._refused_until - now)):
-                return await connections.run_in_turn(txn)
+            elif await connections.acquire(max(SHARED_SECONDS, self._refused_until - now)):
+                return await connections.run_in_order(txn)
             else:
                 self._busy_until = time.monotonic() + BUSY_SECONDS
         raise still_waiting()

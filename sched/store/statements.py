@@ -171,7 +171,7 @@ class Statements(Protocol):
     def held_groups(self, most: int) -> Queries[list[HeldGroup]]:
         """All groups of held runs, each counted up to `most`. Only this statement also finds those that a pause holds."""
 
-    def ahead(self, limits: str, due_at: str, most: int, priority: int) -> Queries[int]:
+    def ahead(self, limit_group: str, due_at: str, most: int, priority: int) -> Queries[int]:
         """The number of held runs with the same limits and priority that were due before this time, up to `most`."""
 
     # For handlers (`BaseStore.announce`).
@@ -222,7 +222,7 @@ class Statements(Protocol):
     def withdraw_groups(self, name: str, gates: Sequence[str]) -> Queries[None]:
         """Invalidates the messages of published runs of the limit `name`, so that their limits are checked again.
 
-        It selects the runs whose column `limits` (queue, limits and keys) is one of `gates`. Runs that have begun
+        It selects the runs whose column `limit_group` (queue, limits and keys) is one of `gates`. Runs that have begun
         continue.
         """
 
@@ -231,7 +231,7 @@ class Statements(Protocol):
     def clock(self) -> Queries[datetime]:
         """The store's time."""
 
-    def lock_turns(self) -> Queries[datetime]:
+    def lock_limits(self) -> Queries[datetime]:
         """Waits until no other transaction changes limits or starts held runs. Returns the store's time."""
 
     def write_limits(self, limits: Mapping[str, StoredLimit]) -> Queries[None]:

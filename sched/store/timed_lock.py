@@ -3,7 +3,7 @@
 import asyncio
 
 
-class Turns:
+class TimedLock:
     """Like `asyncio.Lock`, with a time limit that costs a timer only if the task has to wait."""
 
     def __init__(self) -> None:

@@ -593,7 +593,7 @@ MUTATIONS = (
     Mutation(
         "two-schedulers-give-away-the-same-slot",
         0,
-        (Edit(LIMITS, "where name = 'turns' for update", "where name = 'turns'"),),
+        (Edit(LIMITS, "where name = 'limits' for update", "where name = 'limits'"),),
         (AT_ONCE + "test_two_schedulers_start_only_one_held_run",),
     ),
     Mutation(

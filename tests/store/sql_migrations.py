@@ -226,7 +226,10 @@ def test_the_pauses_of_each_kind_move_into_their_table(new_url, monkeypatch):
         found = rows(store)
         assert {*found["rota_pause"]} == former.MOVED
         assert {name: json.loads(text).get("state", {}) for name, text in found["rota_limit"]} == former.RESTS
-        assert [(run.waits_for, run.limits) for run in found["rota_run"]] == [("pause", former.GATES), (None, None)]
+        assert [(run.waits_for, run.limit_group) for run in found["rota_run"]] == [
+            ("pause", former.GATES),
+            (None, None),
+        ]
 
 
 def test_keys_and_names_move_to_their_tenant_also_after_failed_migrations(new_url, monkeypatch):

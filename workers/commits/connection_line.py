@@ -45,7 +45,7 @@ class Line:
         self._ask_at = 0.0
         self._refusal = ""
 
-    def take_turn(self, attempt: Attempt, call: Callable[[], Any], *, awaited: bool) -> SyncOrAsync[Any]:
+    def call_in_line(self, attempt: Attempt, call: Callable[[], Any], *, awaited: bool) -> SyncOrAsync[Any]:
         """Returns the result of a call that needs a connection. Raises Unreachable if the attempt cannot wait any longer."""
         since, ticket, in_line = time.monotonic(), object(), False
         try:

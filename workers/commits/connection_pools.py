@@ -122,7 +122,7 @@ class Pools:
     def request[T](self, attempt: Attempt, txn: Transaction[T], *, awaited: bool) -> SyncOrAsync[T]:
         """Calls `arun` or `run`, and waits for a connection if the store refuses one."""
         call: Callable[[Transaction[T]], Any] = self.arun if awaited else self.run
-        return self.line.take_turn(attempt, partial(call, txn), awaited=awaited)
+        return self.line.call_in_line(attempt, partial(call, txn), awaited=awaited)
 
     async def close_idle(self) -> None:
         """Closes the connections that have been idle for a while, because other workers may be waiting for theirs."""

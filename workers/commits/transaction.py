@@ -35,7 +35,7 @@ log = logging.getLogger("rota.workers.transaction")
 
 _INSIDE: ContextVar[object] = ContextVar("transaction", default=None)
 """The latest `with` that this thread or task has entered. A task or thread with a copied context inherits it."""
-TURN = free_in_forks()
+ATTEMPT_LOCK = free_in_forks()
 """The lock that a handler's threads take to record writes and jobs, and to open a block."""
 
 
@@ -179,7 +179,7 @@ class HandlerTransaction(Joined):
         if self._checkpoint is not None and attempt.steps and attempt.step is None and not attempt.block:
             yield from attempt.steps.before_checkpoint(awaited=self.is_async)
             attempt.steps.note_effect(stores=True, by="portion")
-        with TURN:
+        with ATTEMPT_LOCK:
             refuse_if_over(attempt, self.pools)
             if (first := cast("HandlerTransaction | None", attempt.block)) is not None:
                 first.admit(self)
@@ -253,7 +253,7 @@ class HandlerTransaction(Joined):
             if self._checkpoint is None:
                 yield from self._write_pending()  # so the handler gets the errors of these statements
             if self._checkpoint is None and not (yield from self._ends_idle()):
-                with TURN:
+                with ATTEMPT_LOCK:
                     if self._is_left:
                         refuse_if_over(attempt, self.pools)
                     self._wait_for_return()
@@ -268,7 +268,7 @@ class HandlerTransaction(Joined):
         """Whether the block is idle. It then takes no more calls."""
         attempt = self._attempt
         idle = not self._has_calls() and (yield self._in_sync(lambda _: self.traces.is_idle()))
-        with TURN:
+        with ATTEMPT_LOCK:
             if not idle or self._has_calls() or self._is_left:  # a thread of the block may have made a call meanwhile
                 return False
             self._takes_calls, self._before = False, (attempt.result, attempt.checkpoint, NOTHING)
@@ -291,7 +291,7 @@ class HandlerTransaction(Joined):
     # Later blocks. They call these methods of the first block.
 
     def admit(self, later: HandlerTransaction) -> None:
-        """Reserves the transaction for a later block, or refuses that block. The caller has TURN."""
+        """Reserves the transaction for a later block, or refuses that block. The caller has ATTEMPT_LOCK."""
         attempt = self._attempt
         if not self.ended or self._closing:
             raise Refused(
@@ -352,7 +352,7 @@ class HandlerTransaction(Joined):
             if error is None or not isinstance(raised, Exception):
                 raise
         finally:
-            with TURN:
+            with ATTEMPT_LOCK:
                 if error is not None:
                     attempt.result, attempt.checkpoint, attempt.pending = before
                 self.ended, self._later, is_left = True, None, self._is_left
@@ -373,7 +373,7 @@ class HandlerTransaction(Joined):
 
     def _linger(self) -> None:
         """Fails the attempt, from another thread. On Postgres it also frees the locks, for which nothing else has a time limit."""
-        with TURN:
+        with ATTEMPT_LOCK:
             if not (self._takes_calls and self.ended):
                 return
             self._attempt.lingered = time.monotonic()
@@ -416,7 +416,7 @@ class HandlerTransaction(Joined):
 
     def _complete(self, end: End) -> SyncOrAsync[None]:
         attempt, store = self._attempt, self.pools.store
-        with TURN:
+        with ATTEMPT_LOCK:
             # The fence of an attempt that has its outcome stays valid while other runs wait for its code (`deferred_ends.py`).
             if attempt.over or attempt.ownership == "released" or attempt.completed or attempt.lingered:
                 refuse_if_over(attempt, self.pools)
@@ -466,7 +466,7 @@ class HandlerTransaction(Joined):
             self._check_raw()
         line, connect = self.pools.line_of(engine), partial(self._aconnect if self.is_async else self._connect, engine)
         try:
-            self._connection = yield from line.take_turn(self._attempt, connect, awaited=self.is_async)
+            self._connection = yield from line.call_in_line(self._attempt, connect, awaited=self.is_async)
         except exc.TimeoutError as error:  # a full pool is not the handler's fault
             raise Unreachable(
                 "other runs of this worker kept all its connections for ctx.transaction() for 30 s: shorten their "

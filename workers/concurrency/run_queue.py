@@ -106,7 +106,7 @@ class Timer(Callback):
         return anyio is not None and isinstance(getattr(self.function, "__self__", None), anyio.CancelScope)
 
     @property
-    def may_be_held(self) -> bool:
+    def may_be_blocked(self) -> bool:
         """Whether it is a sleep or a timeout. Any other timer may serve all runs, as that of a limiter does."""
         return (
             self.is_sleep or self.is_of_anyio or isinstance(getattr(self.function, "__self__", None), asyncio.Timeout)
@@ -126,7 +126,7 @@ class RunQueue:
     order: Listener | None = None
     is_open = True
     clock = floor = 0.0
-    _turn = rounds = scheduled = 0
+    _outcome_number = rounds = scheduled = 0
 
     def __init__(self, attempt: object) -> None:
         self.attempt, self.loop, self.main = attempt, asyncio.get_running_loop(), asyncio.current_task()
@@ -184,17 +184,17 @@ class RunQueue:
 
     # Timers.
 
-    def set_turn(self, turn: int) -> None:
-        self._turn, self.counts = turn, {}
+    def set_outcome_number(self, outcome_number: int) -> None:
+        self._outcome_number, self.counts = outcome_number, {}
 
     def key_for(self, seconds: float) -> str:
         length = (
             f"{round(seconds, 3) * 1.007:.2g}"  # the factor moves round lengths away from the edges of the rounding
         )
         if len(self.counts) > 1000:
-            self._turn, self.counts = -abs(self._turn) - 1, {}
+            self._outcome_number, self.counts = -abs(self._outcome_number) - 1, {}
         number = self.counts[length] = self.counts.get(length, 0) + 1
-        return f" timer {self._turn} {length} {number}"
+        return f" timer {self._outcome_number} {length} {number}"
 
     def add_timer(self, seconds: float, *callback: Any) -> Timer:
         timer = Timer(self, seconds, *callback)
@@ -209,9 +209,9 @@ class RunQueue:
     def arm_timers(self, held: Collection[str]) -> None:
         """Lets the real time of new timers begin, except for those whose keys are `held`."""
         timers = [each for each in self.unarmed if self.timers.get(each.key) is each and not each.alarm]
-        self.unarmed = [each for each in timers if each.key in held and each.may_be_held]
+        self.unarmed = [each for each in timers if each.key in held and each.may_be_blocked]
         for timer in timers:
-            if not (timer.key in held and timer.may_be_held):
+            if not (timer.key in held and timer.may_be_blocked):
                 timer.arm(timer.seconds)
 
     def ring(self, timer: Timer, scheduled: int = -1, rounds: int = 0) -> None:

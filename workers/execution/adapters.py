@@ -71,7 +71,7 @@ class AdaptedRun:
         """Stores facts for later attempts, from the function of an async step that is about to fail. No note is a step."""
         await self.discard_writes()  # a block may have SQLite's lock
         steps, call = self.attempt.steps, IN_STEP.get().call
-        await run_awaited(steps.keep(call, steps.keeping([steps.note(call.after_turn, **fields)])))
+        await run_awaited(steps.keep(call, steps.keeping([steps.note(call.after_outcome, **fields)])))
 
     def notes(self, field: str) -> list[Any]:
         """The values of a field in the notes of earlier attempts, oldest first. Call it once a step has begun."""

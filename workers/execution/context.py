@@ -40,7 +40,7 @@ from rota.workers.attempts import results
 from rota.workers.attempts.handover import MOST_WRITES, Pending
 from rota.workers.commits import writes
 from rota.workers.commits.transaction import (
-    TURN,
+    ATTEMPT_LOCK,
     HandlerTransaction,
     refuse_checkpoint_if_pending,
     refuse_if_over,
@@ -121,7 +121,7 @@ class RunContext(CallingRun, SharingRun):
     @property
     def _steps(self) -> Steps:
         if self._own_steps is None:
-            with TURN:
+            with ATTEMPT_LOCK:
                 self._own_steps = self._own_steps or Steps(self._whole, self._pools, self._limit, self._thread)
                 self._own_steps.progress, self._own_steps.lease = self._progress, self._lease
         return self._own_steps
@@ -305,13 +305,13 @@ class RunContext(CallingRun, SharingRun):
 
     def _with_connection(self, call: Callable[[], Any], *, awaited: bool) -> SyncOrAsync[Any]:
         """Lets a request of any `Client` in this run wait for a connection, as the requests of `ctx` do."""
-        return self._pools.client_line.take_turn(self._attempt, call, awaited=awaited)
+        return self._pools.client_line.call_in_line(self._attempt, call, awaited=awaited)
 
     def _record(self, more: Pending) -> None:
         self._add(more) if self._attempt.block else default.on_commit(self, partial(self._add, more))
 
     def _add(self, more: Pending) -> None:
-        with TURN:
+        with ATTEMPT_LOCK:
             self._check_in_time()
             self._note_successors(more.jobs)
             if more.writes or more.jobs:
@@ -420,7 +420,7 @@ class RunContext(CallingRun, SharingRun):
 
     @property
     def _repeats(self) -> Repeats:
-        with TURN:
+        with ATTEMPT_LOCK:
             self._own_repeats = self._own_repeats or Repeats()
         return self._own_repeats
 
@@ -524,7 +524,7 @@ class RunContext(CallingRun, SharingRun):
             refuse_if_over(attempt, pools)
         if attempt.is_trial or AS_CALLER.get()(self._is_replayed):
             return
-        with TURN:
+        with ATTEMPT_LOCK:
             pools.spend_writer = pools.spend_writer or spending.SpendWriter(pools)
             attempt.spending = attempt.spending or spending.Spending(attempt, pools.spend_writer)
         attempt.spending.add(limit.name, attempt.key_in(limit), amount)
@@ -548,7 +548,7 @@ class RunContext(CallingRun, SharingRun):
             if attempt.handler.hosted:
                 raise UsageError("a task of another framework has no stream: write a Rota handler, and submit it")
             stream = self._new_stream()
-            with TURN:
+            with ATTEMPT_LOCK:
                 attempt.stream = attempt.stream or stream
         try:
             attempt.stream.emit(self._attempt, value)
@@ -557,7 +557,7 @@ class RunContext(CallingRun, SharingRun):
             raise
 
     def _new_stream(self) -> Stream:
-        with TURN:
+        with ATTEMPT_LOCK:
             self._pools.stream_writer = self._pools.stream_writer or StreamWriter(self._pools)
         return Stream(self._whole, self._pools)
 

@@ -10,7 +10,7 @@ from rota.sched.model.job import NewJob
 from rota.sched.model.request import canonical
 from rota.sched.store.common.run_receipts import Receipts, start_afresh
 from rota.sched.timing.schedule import Once
-from rota.workers.commits.transaction import TURN
+from rota.workers.commits.transaction import ATTEMPT_LOCK
 lazy from rota.sched.store.protocol import Store
 lazy from rota.workers.attempts.attempt import Attempt
 lazy from rota.workers.commits.connection_pools import Pools
@@ -51,7 +51,7 @@ class Repeats:
         checkpoint = None if attempt.early_jobs is None else attempt.checkpoint and json.loads(attempt.checkpoint)
         place = canonical([attempt.step, checkpoint])
         texts = {each: place + canonical(call) for each, call in calls.items()}
-        with TURN:
+        with ATTEMPT_LOCK:
             self._stores[store.masked_url] = store
             for each, text in texts.items():
                 self._counts[hash(text)] += 1
@@ -59,7 +59,7 @@ class Repeats:
         try:
             yield Receipts(attempt.run.key, texts, first=not (attempt.run.returned or attempt.run.redrives))
         except BaseException:
-            with TURN:
+            with ATTEMPT_LOCK:
                 self._counts.subtract(hash(text.partition(" ")[2]) for text in texts.values())
             raise
 

@@ -40,7 +40,7 @@ class Call:
     stored: its result or wait in the store.
     row: the row that has its checkpoint and its error (`sched/model/steps.py`).
     occurrence: how often the handler has called this name in this attempt.
-    number, after_turn, turn: as in `Step`. It may store its outcome while it `has_turn`.
+    number, after_outcome, turn: as in `Step`. It may store its outcome while it `goes_next`.
     attempts, failed_at: how often its function has failed, and when it first did, on the monotonic clock.
     failure: the error that it is about to raise.
     must_wait: the store has just shown that its stored wait cannot end yet.
@@ -60,9 +60,9 @@ class Call:
     row: Step | None = None
     occurrence: int = 0
     number: int = 0
-    after_turn: int = 0
-    turn: int = 0
-    has_turn: bool = False
+    after_outcome: int = 0
+    outcome_number: int = 0
+    goes_next: bool = False
     attempts: int = 0
     failed_at: float = math.inf
     failure: Failure | None = None

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from rota.sched.base.shell import word
 from rota.sched.model.steps import BY_NAME, CHECKPOINTED, Step, call_name, in_turns
-from rota.workers.commits.transaction import TURN
+from rota.workers.commits.transaction import ATTEMPT_LOCK
 from rota.workers.steps import earlier_rows
 
 UNMET, CANCELLED, GOT = "has called", "has cancelled", "has got the outcome of"
@@ -106,9 +106,9 @@ class Journal:
             self.owed.pop(name, None)
         return occurrence, self.rows.get(name), row
 
-    def pass_to(self, turn: int) -> None:
+    def pass_to(self, outcome_number: int) -> None:
         """Forgets the order of the outcomes up to a turn, because the handler has gone past their calls."""
-        for row in [*takewhile(lambda row: row.seen_at <= turn, self.ahead.values())]:
+        for row in [*takewhile(lambda row: row.seen_at <= outcome_number, self.ahead.values())]:
             del self.ahead[row.step_name]
 
     def clear(self) -> None:
@@ -124,7 +124,7 @@ class Journal:
     @property
     def missed(self) -> Missed | None:
         """The first stored call that keeps anything new from beginning."""
-        with TURN:
+        with ATTEMPT_LOCK:
             first = next(iter(self.owed.values()), None)
         return self._lost or (first and Missed(first.name))
 
@@ -148,4 +148,4 @@ class Journal:
 
 def _began_after(row: Step) -> int:
     """Version 0.5 stored no turns, so the numbers stand for them."""
-    return row.number - 1 if row.after_turn is None else row.after_turn
+    return row.number - 1 if row.after_outcome is None else row.after_outcome

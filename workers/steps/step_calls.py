@@ -185,7 +185,9 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
         yield from call.order.park(call, call.row, ends - time.monotonic())
     while True:
         yield from call.order.take_turn(call)
-        calls = calls._replace(wait=calls.wait._replace(turn=call.turn, over=time.monotonic() >= ends))
+        calls = calls._replace(
+            wait=calls.wait._replace(outcome_number=call.outcome_number, over=time.monotonic() >= ends)
+        )
         done: Called = yield from steps.keep(call, decide_call(store, attempt.run.key, attempt.run.fence, calls))
         if done.row.ended_at:
             attempt.renewed, steps.bytes = time.monotonic(), steps.bytes + len(done.row.result or "")

@@ -29,7 +29,7 @@ from rota.sched.store.transaction import Queries, SyncOrAsync, Transaction, run_
 from rota.workers.attempts.attempt import Attempt, Commit, Halt
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.commits.ended_blocks import note_dropped
-from rota.workers.commits.transaction import TURN, refuse_if_over
+from rota.workers.commits.transaction import ATTEMPT_LOCK, refuse_if_over
 from rota.workers.concurrency.outlasting import outlasting
 from rota.workers.steps.step_failures import StepStoppedError
 from rota.workers.steps.step_state import IN_STEP
@@ -165,10 +165,10 @@ class StepAttempt:
             IN_STEP.reset(before)
 
     def _abandon(self) -> bool:
-        with TURN:
-            if not self.call.has_turn:
+        with ATTEMPT_LOCK:
+            if not self.call.goes_next:
                 self.commit = "confirmed"
-            return not self.call.has_turn
+            return not self.call.goes_next
 
     def _perform(
         self, function: Function, invoke: Callable[[], Any], began: float, *, in_thread: bool = False
@@ -199,7 +199,7 @@ class StepAttempt:
             yield from self.call.order.take_turn(self.call, locks=self.block is not None)
             end = self.steps.end_of(self.call, text, time.monotonic() - began)
         except BaseException as error:
-            with TURN:
+            with ATTEMPT_LOCK:
                 self.commit = "confirmed"  # so a thread that is still inside a block rolls it back
                 note_dropped(self, error)  # type: ignore[arg-type]
             if self.block is not None and self.block.ended and not isinstance(error, GeneratorExit):

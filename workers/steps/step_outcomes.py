@@ -46,16 +46,16 @@ class Outcomes:
         return bool(self._failures.pending or self._fired or self.notes or self._taken or self._taken_timers)
 
     def note_timer(self, key: str) -> None:
-        turn = self._steps.journal.seen
-        if not (self._fired and self._fired[-1][0].turn == turn):
-            self._fired.append((self._steps.note(turn)._replace(turn=turn), []))
+        outcome_number = self._steps.journal.seen
+        if not (self._fired and self._fired[-1][0].outcome_number == outcome_number):
+            self._fired.append((self._steps.note(outcome_number)._replace(outcome_number=outcome_number), []))
         self._fired[-1][1].append(key)
 
     def fail(self, call: Call, error: BaseException, step: FailedStep, row: Step) -> SyncOrAsync[BaseException]:
         """Gives the error of a call its turn, and returns it. `row` stores it if the handler goes on."""
         data = {"error": Packer().error(error), "trace": json.loads(describe(0, error))["traceback"]}
         yield from call.order.take_turn(call)
-        call.failure = Failure(error, step, row._replace(turn=call.turn), data, task=call.task)
+        call.failure = Failure(error, step, row._replace(outcome_number=call.outcome_number), data, task=call.task)
         return error
 
     def note_cancel(self, call: Call, error: BaseException) -> None:
@@ -64,7 +64,7 @@ class Outcomes:
             self._failures.add(_stored_failure(error, outcome))
         elif not (call.left or (outcome and steps.journal.lose(outcome))):
             steps.new_number(call)
-            row = steps.row_of(call)._replace(error=None, turn=steps.journal.seen)
+            row = steps.row_of(call)._replace(error=None, outcome_number=steps.journal.seen)
             data, waits = {"after": [steps.number, 0]}, call.signals is not None
             steps.journal.rows.pop(call.name, None)  # a wait begins anew if the handler calls it again
             self._failures.add(Failure(error, FailedStep(call.name), row, data, waits, call.children))
@@ -72,9 +72,9 @@ class Outcomes:
     def take_back(self, call: Call) -> SyncOrAsync[None]:
         """Frees the signal that a wait has taken, if the wait was cancelled before the handler got it."""
         steps = self._steps
-        if call.has_turn and not (call.failure or call.left or steps.attempt.lost) and call.signals is None:
+        if call.goes_next and not (call.failure or call.left or steps.attempt.lost) and call.signals is None:
             log.warning("run %s has cancelled step %r too late to stop its commit", steps.attempt.run.key, call.name)
-        if call.has_turn and call.signals and not steps.attempt.lost:
+        if call.goes_next and call.signals and not steps.attempt.lost:
             with suppress(RotaError, asyncio.CancelledError):
                 taken = yield from steps.keep(call, stored_steps(steps.store, steps.attempt.run.key, call.name))
                 if taken and taken[0].signal_name:

@@ -50,7 +50,7 @@ class Parking:
         self._timers: dict[str, Step] = {}
 
     def add(self, call: Call, why: Step | Halt, seconds: float) -> None:
-        self.due[call], self.reasons[call], call.has_turn = time.monotonic() + seconds, why, False
+        self.due[call], self.reasons[call], call.goes_next = time.monotonic() + seconds, why, False
         self.earliest = min(self.earliest, self.due.get(call, math.inf))
 
     def remove(self, call: Call) -> None:

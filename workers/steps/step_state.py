@@ -21,7 +21,7 @@ from rota.sched.store.transaction import SyncOrAsync, Transaction, run_awaited
 from rota.workers.attempts.attempt import Attempt, FailedStep, Halt
 from rota.workers.attempts.judge_attempt import judge, off_path, summary_of
 from rota.workers.commits.step_commits import StepCommits
-from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
+from rota.workers.commits.transaction import ATTEMPT_LOCK, refuse_if_over, superseded
 from rota.workers.concurrency.outlasting import outlasting
 from rota.workers.steps.journal import Journal, Missed
 from rota.workers.steps.step_failures import Failures, is_passing
@@ -68,7 +68,7 @@ class StepState:
         self._deadline, self.thread = deadline, thread
         self.journal, self.is_read = Journal(), not attempt.run.has_steps
         self.is_retry = attempt.run.attempt > 1
-        self._count = self.bytes = self.number = self.turn = 0
+        self._count = self.bytes = self.number = self.outcome_number = 0
         """The run's steps and bytes of results, and its highest number and turn."""
         self.calls: dict[Call, None] = {}
         """The calls in progress."""
@@ -87,13 +87,13 @@ class StepState:
         if self.is_read:
             return
         rows: list[Step] = yield from self.ask(call, stored_steps(self.store, self.attempt.run.key))
-        with TURN:
+        with ATTEMPT_LOCK:
             if self.is_read:
                 return
             for row in sorted(rows, key=lambda row: row.number):
                 self._count += bool(row.ended_at or row.has_wait) and not row.is_timer
                 self.bytes += len(row.result or "")
-                self.number, self.turn = row.number, max(self.turn, row.seen_at)
+                self.number, self.outcome_number = row.number, max(self.outcome_number, row.seen_at)
                 if row.call_of and row.checkpoint:
                     self.checkpoints[row.call_of] = row.checkpoint
                 if row.call_id and row.is_cancelled:
@@ -168,11 +168,11 @@ class StepState:
 
     def give_turn(self, call: Call, *, room: int = 0) -> None:
         """Gives a call its place in the order of outcomes."""
-        call.turn = self.turn = self.turn + room + 1
-        call.has_turn = True
+        call.outcome_number = self.outcome_number = self.outcome_number + room + 1
+        call.goes_next = True
 
     def new_number(self, call: Call) -> int:
-        with TURN:
+        with ATTEMPT_LOCK:
             if not call.number and (own := call.stored or call.row):
                 call.number = own.number
             elif not call.number:
@@ -183,21 +183,21 @@ class StepState:
                 call.number = self.number = self.number + 1
         return call.number
 
-    def note(self, after_turn: int, **fields: object) -> Step:
-        """A row with facts for later attempts. A redrive from a step that has ended after `after_turn` keeps it."""
-        with TURN:
+    def note(self, after_outcome: int, **fields: object) -> Step:
+        """A row with facts for later attempts. A redrive from a step that has ended after `after_outcome` keeps it."""
+        with ATTEMPT_LOCK:
             self.number += 1
-            return Step(timer_name(self.number), self.number, "", None, json.dumps(fields), after_turn=after_turn)
+            return Step(timer_name(self.number), self.number, "", None, json.dumps(fields), after_outcome=after_outcome)
 
     def end_of(self, call: Call, text: str, took: float) -> End:
-        places = {"number": call.number, "turn": call.turn, "after_turn": call.after_turn}
+        places = {"number": call.number, "outcome_number": call.outcome_number, "after_outcome": call.after_outcome}
         return self.attempt.end("step", call.name, text, seconds=took, redispatch=self.renews, waits=True, **places)
 
     def row_of(self, call: Call) -> Step:
         """The row of a call that has no result."""
         row = call.row if call.row and (call.attempts or call.row.call_id) else Step("", 0, "", None)
         row = row._replace(step_name=call_name(call.name, call.occurrence), number=call.number, call_of=call.name)
-        return row._replace(after_turn=call.after_turn, checkpoint=None, until=None, waits_for=None, signals=None)
+        return row._replace(after_outcome=call.after_outcome, checkpoint=None, until=None, waits_for=None, signals=None)
 
     # Requests.
 

@@ -73,13 +73,15 @@ def _wait(steps: Steps, length: Any, what: str, call: Call, asking: Asking | Non
     if call.stored and call.stored.ended_at:
         return call.stored
     duration, attempt, ends = None if length is ... else length_of(length, what), steps.attempt, math.inf
-    wait = Wait(call.name, call.number, list(call.signals or ()), duration, steps.renews, after_turn=call.after_turn)
+    wait = Wait(
+        call.name, call.number, list(call.signals or ()), duration, steps.renews, after_outcome=call.after_outcome
+    )
     if call.must_wait and (row := call.stored) and row.signals == wait.signals and _asks_the_same(row, asking):
         ends = deadline(row)
         yield from call.order.park(call, row, ends - time.monotonic())
     while True:
         yield from call.order.take_turn(call)
-        wait = wait._replace(turn=call.turn, over=time.monotonic() >= ends)
+        wait = wait._replace(outcome_number=call.outcome_number, over=time.monotonic() >= ends)
         step: Step = yield from steps.keep(call, decide(steps.store, attempt.run.key, attempt.run.fence, wait, asking))
         if step.ended_at is not None:
             attempt.renewed, steps.bytes = time.monotonic(), steps.bytes + len(step.result or "")

@@ -14,7 +14,7 @@ from rota.sched.model.steps import CHECKPOINTED, check_name, leaving_out
 from rota.sched.store.transaction import SyncOrAsync, Transaction, run_awaited, run_now, transaction
 from rota.workers.attempts.attempt import Attempt, FailedStep, Halt
 from rota.workers.attempts.judge_attempt import describe, judge, verdict_in
-from rota.workers.commits.transaction import TURN, refuse_if_over
+from rota.workers.commits.transaction import ATTEMPT_LOCK, refuse_if_over
 from rota.workers.concurrency.forks import running_loop
 from rota.workers.concurrency.run_queue import QUEUE
 from rota.workers.steps import log, stop_children
@@ -91,7 +91,7 @@ class Steps(StepState):
             call.task = asyncio.current_task(queue.loop)
         else:
             call.order = self._threads
-        with TURN:
+        with ATTEMPT_LOCK:
             self.refuse_if_late()
             if why := self._obstacle(call):
                 raise NoRetry(f"step {call.name!r} cannot begin, because {why}")
@@ -123,12 +123,12 @@ class Steps(StepState):
             call.handled = handled_error()
         while call.name in self._used and call.task and self.tasks and self.tasks.is_cancelled(call.name):
             yield asyncio.sleep(0)
-        with TURN:
+        with ATTEMPT_LOCK:
             if call.name in self._used:
                 remedy = "make each name unique, for example with the id of its item"
                 raise NoRetry(f"step {call.name!r} cannot begin, because the run has already used that name: {remedy}")
             self._used.add(call.name)
-            (call.occurrence, call.stored, call.row), call.after_turn = journal.meet(call.name), journal.seen
+            (call.occurrence, call.stored, call.row), call.after_outcome = journal.meet(call.name), journal.seen
         if call.stored and (call.signals is None) == call.stored.has_wait:
             kind = "a wait or a call" if call.signals is None else "the result of a function"
             raise NoRetry(f"step {call.name!r} is stored as {kind}: give the new step another name")
@@ -141,8 +141,8 @@ class Steps(StepState):
         self._is_further = True
         self.new_number(call)
         if own := call.stored or call.row:  # the resume may have left out the calls before it
-            call.after_turn = max(call.after_turn, own.after_turn or 0)
-            self.journal.seen = max(self.journal.seen, call.after_turn)
+            call.after_outcome = max(call.after_outcome, own.after_outcome or 0)
+            self.journal.seen = max(self.journal.seen, call.after_outcome)
         if self.attempt.checkpoint is not None:  # it may be older than the first call
             yield from self._note_checkpoint(call, 0)
         if self.outcomes:
@@ -223,7 +223,7 @@ class Steps(StepState):
     def before_checkpoint(self, *, awaited: bool = False) -> SyncOrAsync[None]:
         """Comes before the handler's checkpoint, after which a resume may leave out the calls so far."""
         yield from self.read(call := Call(OUTSIDE, awaited=awaited))
-        with TURN:
+        with ATTEMPT_LOCK:
             owed = next(iter(self.journal.owed.values()), None)
         yield from self._note_checkpoint(call, owed.number - 1 if owed else self.number)
 

@@ -126,14 +126,14 @@ class TaskOrder:
         await run_awaited(self.outcomes.take_back(call))
 
     def take_turn(self, call: Call, *, locks: bool = False) -> SyncOrAsync[None]:
-        if call.has_turn:
+        if call.goes_next:
             return
         if running_loop() is self._loop:
-            yield self._turn(call, locks=locks)
+            yield self._wait_for_order(call, locks=locks)
         else:
-            asyncio.run_coroutine_threadsafe(self._turn(call, locks=locks), self._loop).result()
+            asyncio.run_coroutine_threadsafe(self._wait_for_order(call, locks=locks), self._loop).result()
 
-    async def _turn(self, call: Call, *, locks: bool) -> None:
+    async def _wait_for_order(self, call: Call, *, locks: bool) -> None:
         (self._blocks if locks else self._asking).append(call)
         await self._gate(call)
 
@@ -271,8 +271,8 @@ class TaskOrder:
 
     def _grant(self, call: Call) -> None:
         free, self._granted_at = self.steps.journal.seen + 1, self._loop.time()
-        if self._line and free < self._line[0].turn:
-            call.turn, call.has_turn = free, True
+        if self._line and free < self._line[0].outcome_number:
+            call.outcome_number, call.goes_next = free, True
             self._line.insert(0, call)
         else:
             self.steps.give_turn(call, room=0 if call is self._passing else len(self._works) - 1)
@@ -292,17 +292,17 @@ class TaskOrder:
             return False
         del self._works[call]
         self._leave_line(call)
-        self.give(call, call.turn * call.has_turn, *self._results.pop(call))
+        self.give(call, call.outcome_number * call.goes_next, *self._results.pop(call))
         return True
 
-    def give(self, call: Call, turn: int, value: Any = None, error: BaseException | None = None) -> None:
-        self.see(turn)
+    def give(self, call: Call, outcome_number: int, value: Any = None, error: BaseException | None = None) -> None:
+        self.see(outcome_number)
         self.open[call].set_result((value, error))
 
-    def see(self, turn: int) -> None:
-        if turn > self.steps.journal.seen:
-            self.steps.journal.seen = turn
-            self.queue.set_turn(turn)
+    def see(self, outcome_number: int) -> None:
+        if outcome_number > self.steps.journal.seen:
+            self.steps.journal.seen = outcome_number
+            self.queue.set_outcome_number(outcome_number)
 
     def request(self, coroutine: Coroutine[Any, Any, None]) -> None:
         """Runs work of Rota's own. Its error halts the attempt."""

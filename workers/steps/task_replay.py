@@ -106,8 +106,8 @@ class Replay:
         """The pending timer for a stored one, even if the resume has left out the step before it."""
         timers, ahead = self._queue.timers, self._journal.ahead
         alike = (timers[key] for key in timers if key.split()[2:] == row.step_name.split()[2:] and key not in ahead)
-        turn = int(row.step_name.split()[1])
-        return timers.get(row.step_name) or (next(alike, None) if turn > self._journal.seen else None)
+        outcome_number = int(row.step_name.split()[1])
+        return timers.get(row.step_name) or (next(alike, None) if outcome_number > self._journal.seen else None)
 
     def _give(self, row: Step) -> bool:
         self._journal.ahead.pop(row.step_name, None)
@@ -145,9 +145,9 @@ class Replay:
         skipped = self._journal.skipped(row) if self._may_work() or self._has_timers() else None
         return self._may_go_on(self._uncancelled(row.seen_at - 1) or skipped, timers=timers)
 
-    def _uncancelled(self, turn: int) -> Missed | None:
+    def _uncancelled(self, outcome_number: int) -> Missed | None:
         """A call that the handler had cancelled by a turn."""
-        late = (call for call, row in self._cancelled.items() if row.seen_at <= turn)
+        late = (call for call, row in self._cancelled.items() if row.seen_at <= outcome_number)
         return next((Missed(call.name, CANCELLED) for call in late), None)
 
     def _may_work(self) -> bool:
@@ -156,7 +156,7 @@ class Replay:
     def _has_timers(self) -> bool:
         """Whether a timer that the replay does not hold back will ring while the resume waits."""
         timers, ahead = self._queue.timers.values(), self._journal.ahead
-        free = (each for each in timers if not (each.key in ahead and each.may_be_held))
+        free = (each for each in timers if not (each.key in ahead and each.may_be_blocked))
         return any(each.seconds < max(self._patience, _SHORT_SECONDS) for each in free)
 
     @property

@@ -10,7 +10,7 @@ from typing import Any
 
 from rota.sched.handlers.exceptions import NoRetry, Suspend
 from rota.sched.model.steps import Step
-from rota.workers.commits.transaction import TURN
+from rota.workers.commits.transaction import ATTEMPT_LOCK
 from rota.workers.concurrency.forks import running_loop
 from rota.workers.concurrency.left_work import pool_works
 from rota.workers.steps import step_parking
@@ -56,7 +56,7 @@ class ThreadOrder:
             if call.awaited:
                 yield asyncio.sleep(3 * step_parking.STAY_SECONDS)
             raise steps.stop(Missed(call.name, CANCELLED))
-        with TURN:
+        with ATTEMPT_LOCK:
             steps.journal.ahead.pop(row.step_name, None)
             steps.journal.seen = max(steps.journal.seen, row.seen_at)
 
@@ -74,8 +74,8 @@ class ThreadOrder:
                 yield from self._outcomes.take_back(call)
             raise
         finally:
-            if call.has_turn and call.turn > journal.seen:
-                journal.seen = call.turn
+            if call.goes_next and call.outcome_number > journal.seen:
+                journal.seen = call.outcome_number
 
     def _goes_by_name(self, call: Call) -> bool:
         """Whether a new call cannot wait for the stored ones, because it blocks a thread or loop that these may need.
@@ -89,7 +89,7 @@ class ThreadOrder:
         return bool(self._steps.attempt.work) if self._steps.tasks else len(asyncio.all_tasks()) > 1
 
     def take_turn(self, call: Call, *, locks: bool = False) -> SyncOrAsync[None]:  # noqa: ARG002 - no commit waits for another here
-        with TURN:
+        with ATTEMPT_LOCK:
             self._steps.give_turn(call)
         yield from ()
 
@@ -101,7 +101,7 @@ class ThreadOrder:
         self._parked.add(thread)
         try:
             while True:
-                with TURN:  # a sleep relies on its waits being open, so none may go on once it is decided
+                with ATTEMPT_LOCK:  # a sleep relies on its waits being open, so none may go on once it is decided
                     may_work, blocks_loop = self._may_work(call), not call.awaited and running_loop()
                     rests = len(parking.reasons) == len(steps.calls) or blocks_loop
                     rests = rests and not (may_work and parking.stays(self._stay(call)))

@@ -24,7 +24,7 @@ from typing import Any, NamedTuple
 
 from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.broker.messages import Delivery, Depth
-from rota.sched.broker.protocol import MOST_HELD, OnMessage, OnUp
+from rota.sched.broker.protocol import MOST_UNACKED, OnMessage, OnUp
 from rota.sched.broker.rabbitmq import limits
 from rota.sched.broker.rabbitmq.acks import AckWindow
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
@@ -96,7 +96,7 @@ class Consumer(RabbitConnection):
         self._per_channel: int | None = None
         """The broker's limit of consumers per channel, once an error has revealed it."""
         self._few_channels = False
-        self._most_held = math.inf
+        self._most_unacked = math.inf
         self._flushing = False
         self._changing = asyncio.Lock()
         self._standing_by: asyncio.Task[None] | None = None
@@ -285,7 +285,7 @@ class Consumer(RabbitConnection):
         elif error.limit is limits.CHANNELS:
             self._few_channels = True
         elif error.limit is limits.UNACKED:
-            self._most_held = min(self._most_held / 2, error.most or MOST_HELD)
+            self._most_unacked = min(self._most_unacked / 2, error.most or MOST_UNACKED)
 
     def _terms(self, queue: str) -> tuple[int, int]:
         """Returns the prefetch and the priority with which to consume a queue.
@@ -294,7 +294,7 @@ class Consumer(RabbitConnection):
         for the open deliveries of consumers that `resize` has replaced.
         """
         prefetch, _, priority, _ = self._queues[queue]
-        return int(max(1, min(prefetch, self._most_held / 2 / len(self._queues)))), priority
+        return int(max(1, min(prefetch, self._most_unacked / 2 / len(self._queues)))), priority
 
     def _detach(self) -> None:
         self._channels, self._passed_over = [], set()

@@ -39,12 +39,12 @@ def with_redrives(store: Store, runs: Sequence[Row], depth: int = 0) -> Queries[
 def _is_of_0_5(rows: Sequence[Step]) -> bool:
     """Whether version 0.5 has stored a run's latest step. It stored no turns, and noted no effects outside the steps."""
     latest = max((row for row in rows if not row.is_timer), key=lambda row: row.number, default=None)
-    return latest is not None and latest.after_turn is None
+    return latest is not None and latest.after_outcome is None
 
 
 def _redrive(store: Store, run: Row, rows: Sequence[Step], depth: int) -> Queries[str | None]:
     """The step that would fail again, PLAIN if there is none, or None if that is a call of children."""
-    calls, latest = [row for row in rows if row.call_id], max((row.after_turn or 0 for row in rows), default=0)
+    calls, latest = [row for row in rows if row.call_id], max((row.after_outcome or 0 for row in rows), default=0)
     for row in calls:
         if not row.ended_at:
             if not (yield from _can_succeed(store, row, depth)):

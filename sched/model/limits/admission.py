@@ -22,7 +22,7 @@ from rota.sched.base.chance import CHANCE, Chance
 from rota.sched.model.limits import JOB, StoredLimit, rules_text
 from rota.sched.model.limits.circuit import KEY_ROW, LEVELS, Circuit
 from rota.sched.model.limits.gauge import NEXT, SLACK, Gauge, measure, wait_of
-from rota.sched.model.limits.groups import HeldGroup, Slot, gates_in, queue_in, shared_in, turn_in, turn_place
+from rota.sched.model.limits.groups import HeldGroup, Slot, gates_in, queue_in, rotation_gate, rotation_place, shared_in
 from rota.sched.model.limits.hours import closure_fields, has_hours
 from rota.sched.model.limits.pace import rates_of
 
@@ -35,10 +35,10 @@ __all__ = [
     "LEVELS",
     "PACE",
     "SLACK",
+    "Admission",
     "HeldGroup",
     "LineName",
     "Slot",
-    "Turns",
     "Window",
     "held_by",
     "overview",
@@ -86,7 +86,7 @@ class Window(NamedTuple):
     enough: int = 1
 
 
-class Turns(NamedTuple):
+class Admission(NamedTuple):
     """The runs that may start now.
 
     take: the number of runs to start from each group.
@@ -120,8 +120,8 @@ class Turns(NamedTuple):
         """
         numbers, taken = Counter(started), {}
         for group, planned in self.take.items():
-            taken[group] = min(planned, numbers[group.limits])
-            numbers[group.limits] -= taken[group]
+            taken[group] = min(planned, numbers[group.limit_group])
+            numbers[group.limit_group] -= taken[group]
         return self.states if self.recount is None or taken == dict(self.take) else self.recount(taken)
 
 
@@ -153,7 +153,7 @@ class _Line:
 
     def _out_of_turn(self, made: _Plan) -> HeldGroup | None:
         """Of the keys with the most urgent runs, the one that has started the fewest is next."""
-        self._urgent.sort(key=lambda each: (-each[0], made.starts[turn_in(each[1][0].limits)]))
+        self._urgent.sort(key=lambda each: (-each[0], made.starts[rotation_gate(each[1][0].limit_group)]))
         while self._urgent:
             groups = self._urgent[0][1]
             if any(group.priority and made.may_start(group) for group in groups):
@@ -164,7 +164,7 @@ class _Line:
     def _in_turn(self, made: _Plan) -> HeldGroup | None:
         while self._turns:
             if group := made.choose(self._turns[0]):
-                name, key = turn_in(group.limits)
+                name, key = rotation_gate(group.limit_group)
                 self.left = self._rest = (self._rest or made.gauges[name].rules(key).get("weight", 1)) - 1
                 if not self._rest:
                     self._turns.rotate(-1)
@@ -184,19 +184,19 @@ def _in_order(groups: list[HeldGroup], gauges: Mapping[str, Gauge]) -> list[Held
 
 
 def _opened(gauges: Mapping[str, Gauge], group: HeldGroup) -> int:
-    return sum(gauges[name].opened(key) for name, key in gates_in(group.limits))
+    return sum(gauges[name].opened(key) for name, key in gates_in(group.limit_group))
 
 
 def _by[T](groups: Iterable[HeldGroup], part: Callable[[str], T]) -> dict[T, list[HeldGroup]]:
     found: defaultdict[T, list[HeldGroup]] = defaultdict(list)
     for group in groups:
-        found[part(group.limits)].append(group)
+        found[part(group.limit_group)].append(group)
     return found
 
 
 def _whole_line(gauge: Gauge, name: LineName, groups: Sequence[HeldGroup]) -> _Line:
     """Returns the line of a limit whose groups are all known. It continues where the previous plan stopped."""
-    by_key = _by(groups, lambda limits: turn_in(limits)[1])
+    by_key = _by(groups, lambda limits: rotation_gate(limits)[1])
     last, left = gauge.state.get(name.turn, ["", 0])
     keys = sorted(by_key)
     first = next((n for n, key in enumerate(keys) if key > last or (key == last and left)), 0)
@@ -204,7 +204,7 @@ def _whole_line(gauge: Gauge, name: LineName, groups: Sequence[HeldGroup]) -> _L
 
 
 def _window_line(gauge: Gauge | None, window: Window) -> _Line:
-    turns = _by(window.groups, turn_place)
+    turns = _by(window.groups, rotation_place)
     place, left = gauge.state.get(window.name.place, ["", 0]) if gauge else ("", 0)
     return _Line(turns.values(), left if next(iter(turns), None) == place else 0, once=True)
 
@@ -231,7 +231,7 @@ class _Plan:
     def choose(self, groups: list[HeldGroup]) -> HeldGroup | None:
         """Which of a key's groups starts a run. The highest priority alternates with the others, which take turns."""
         free = filter(self.may_start, _in_order(groups, self.gauges) if len(groups) > 1 else groups)
-        key, urgent = turn_in(groups[0].limits), any(group.priority for group in groups)
+        key, urgent = rotation_gate(groups[0].limit_group), any(group.priority for group in groups)
         if urgent and (firsts := {group.priority: group for group in reversed([*free])}):
             (*lower, highest), (rounds, odd) = sorted(firsts), divmod(self.starts[key], 2)
             chosen: HeldGroup | None = firsts[lower[rounds % len(lower)] if odd and lower else highest]
@@ -245,7 +245,7 @@ class _Plan:
         cost = group.costs[self.take[group]] if group.costs else 1.0
         self.held[group] -= 1
         self.take[group] += 1
-        for name, key in gates_in(group.limits):
+        for name, key in gates_in(group.limit_group):
             self.gauges[name].take(group.queue, key, cost)
 
     def serve(
@@ -268,13 +268,13 @@ class _Plan:
 
     def full(self, group: HeldGroup) -> bool:
         """Whether the limit of a group's handler or queue has no room for any key."""
-        return any(self.gauges[name].wait(group.queue, None) for name in shared_in(group.limits))
+        return any(self.gauges[name].wait(group.queue, None) for name in shared_in(group.limit_group))
 
     def states(self, limits: Mapping[str, StoredLimit], turns: States) -> States:
         """Ends the plan, and returns the states that have changed. `turns` has the entries that say whose turn is next."""
         keys: defaultdict[str, set[str]] = defaultdict(set)
         for group in +self.held:
-            for name, key in gates_in(group.limits):
+            for name, key in gates_in(group.limit_group):
                 keys[name].add(key)
         states: dict[str, dict[str, Any]] = {}
         for name, gauge in self.gauges.items():
@@ -295,7 +295,7 @@ def plan(  # noqa: PLR0913 - all that the store has read
     weights: Mapping[str, int] = {},
     chance: Chance = CHANCE,
     starts: Mapping[tuple[str, ...], int] = {},
-) -> Turns:
+) -> Admission:
     """Decides which held runs may start now, at most `most`.
 
     Some jobs forbid overlapping runs. The caller must leave out the groups of such a job while another of its runs is
@@ -304,23 +304,25 @@ def plan(  # noqa: PLR0913 - all that the store has read
     slots, every = list(slots), [*groups, *(group for each in windows for group in (*each.groups, *each.spare))]
     made = _Plan(measure(limits, slots, every, now), every, starts)
     gauges = made.gauges
-    by_line = _by(groups, lambda it: LineName(turn_in(it)[0], queue_in(it) if weights else ""))
+    by_line = _by(groups, lambda it: LineName(rotation_gate(it)[0], queue_in(it) if weights else ""))
     whole = {name: _whole_line(gauges[name.limit], name, each) for name, each in by_line.items()}
     parts = {each.name: _window_line(gauges.get(each.name.limit), each) for each in windows}
     ready = {each.name for each in windows if not all(wait_of(gauges, group) for group in each.groups)}
     made.serve([*whole.items(), *parts.items()], most, weights, chance)
     poor = [each for each in windows if parts[each.name].starts < each.enough]
-    made.serve([(each.name, _Line(_by(each.spare, turn_place).values())) for each in poor], most, weights, chance)
+    made.serve([(each.name, _Line(_by(each.spare, rotation_place).values())) for each in poor], most, weights, chance)
 
     turns: defaultdict[str, dict[str, Any]] = defaultdict(dict)
     for name, line in (*parts.items(), *whole.items()):
-        if line.last and (turn := turn_in(line.last.limits))[0] == name.limit:
+        if line.last and (turn := rotation_gate(line.last.limit_group))[0] == name.limit:
             turns[name.limit][name.turn] = [turn[1], line.left]
     stops: dict[LineName, str | None] = {name: None for name in ready if not parts[name].last}
     for window in windows:
         line = parts[window.name]
         if line.last:
-            place = turn_place(line.last.limits) + ("" if line.left else "~")  # "~" sorts after all groups of the turn
+            place = rotation_place(line.last.limit_group) + (
+                "" if line.left else "~"
+            )  # "~" sorts after all groups of the turn
             turns[window.name.limit][window.name.place] = [place, line.left]
             if made.take.total() >= most or any(made.full(group) for group in window.groups):
                 stops[window.name] = place
@@ -337,8 +339,12 @@ def plan(  # noqa: PLR0913 - all that the store has read
     probes = {group for group in made.take if trying and _opened(gauges, group)}
     wait = max(PACE, min(AGAIN, soonest))
     timed = any(gauge.limit.has_rate or gauge.limit.has_hours for gauge in gauges.values())
-    paced = [it.limits for it in made.take if timed and (rates_of(limits, it.limits) or has_hours(limits, it.limits))]
-    return Turns(made.take, made.states(limits, turns), wait, soonest, probes, stops, recount, paced, made.starts)
+    paced = [
+        it.limit_group
+        for it in made.take
+        if timed and (rates_of(limits, it.limit_group) or has_hours(limits, it.limit_group))
+    ]
+    return Admission(made.take, made.states(limits, turns), wait, soonest, probes, stops, recount, paced, made.starts)
 
 
 # For people.
@@ -355,7 +361,7 @@ def held_by(
     `limit`, `why`, the run's `key`, and `paused`: "limit", "key" or None. That of a limit also has the other fields of a `Cause`.
     """
     gauges = measure(limits, slots, [group], now)
-    gates = gates_in(group.limits)
+    gates = gates_in(group.limit_group)
     waits = {(name, key): wait for name, key in gates if (wait := gauges[name].wait(group.queue, key))}
     found: list[dict[str, Any]] = []
     for name, key in sorted(waits, key=lambda gate: (not gauges[gate[0]].paused(gate[1]), -waits[gate])):
@@ -376,7 +382,7 @@ def overview(
         # A paused run, or one that waits for another run of its job, counts as held only for the
         # limits that are full anyway.
         other = group.paused or any(gauges[JOB + job].used[None] for job in group.jobs)
-        for name, key in gates_in(group.limits):
+        for name, key in gates_in(group.limit_group):
             if other and not gauges[name].wait(group.queue, key):
                 continue
             held[name, None] += group.held

@@ -1,6 +1,6 @@
 """The stored form of a limit, and the gates of a run. Pure.
 
-A run stores its queue and its gates as JSON in the column `limits`:
+A run stores its queue and its gates as JSON in the column `limit_group`:
 `["billing", ["stripe", "7"], ["tenant:acme", ""]]`.
 """
 
@@ -210,7 +210,7 @@ def barrier_owner(after: str) -> str | None:
 
 def is_alone(run: Any) -> bool:
     """Whether the gates of a run say that it must not overlap others of its job."""
-    return f'["{JOB}{run.job_id}"' in (run.limits or "")
+    return f'["{JOB}{run.job_id}"' in (run.limit_group or "")
 
 
 def _gate(limit: StoredLimit, run: Any) -> list[str]:
@@ -221,9 +221,9 @@ def _json(value: object) -> str:
     return json.dumps(value, ensure_ascii=False)
 
 
-def only_alone(limits: str) -> bool:
+def only_alone(limit_group: str) -> bool:
     """Whether a run's only gates are JOB gates, so that it waits for other runs of a job, but for no limit."""
-    return all(name.startswith(JOB) for name, _ in json.loads(limits)[1:])
+    return all(name.startswith(JOB) for name, _ in json.loads(limit_group)[1:])
 
 
 def outside(limits: Iterable[StoredLimit], run: Any, name: str | None) -> bool:
@@ -232,5 +232,5 @@ def outside(limits: Iterable[StoredLimit], run: Any, name: str | None) -> bool:
     It has to if its stored gates are outdated, or if it is subject to the limit `name`, whose rules have changed.
     """
     mine = {tuple(_gate(each, run)) for each in limits if each.covers(run.queue, run.handler, run.tenant)}
-    passed = {tuple(gate) for gate in json.loads(run.limits or "[]")[1:] if not gate[0].startswith(JOB)}
+    passed = {tuple(gate) for gate in json.loads(run.limit_group or "[]")[1:] if not gate[0].startswith(JOB)}
     return mine != passed or any(gate[0] == name for gate in mine)

@@ -246,15 +246,15 @@ def measure(
         if gauge is not None and SWEPT in gauge.state:
             gauge.circuits[key] = circuit_of(gauge.limit, key, dict(row.state), now)
     for group in groups:
-        for name, key in gates_in(group.limits):
+        for name, key in gates_in(group.limit_group):
             if name not in gauges:  # a job's ban on overlapping runs, or a limit that was removed
                 single = name.startswith(JOB) and not barrier_owner(name.removeprefix(JOB))
                 gauges[name] = Gauge(StoredLimit(name, code={"running": 1} if single else {}), now)
             gauges[name].holds(key, group.since)
     for slot in slots:
-        for name, key in gates_in(slot.limits):
+        for name, key in gates_in(slot.limit_group):
             if name in gauges:
-                gauges[name].count(queue_in(slot.limits), key, slot)
+                gauges[name].count(queue_in(slot.limit_group), key, slot)
     for gauge in gauges.values():
         gauge.recover()
     return gauges
@@ -262,4 +262,4 @@ def measure(
 
 def wait_of(gauges: Mapping[str, Gauge], group: HeldGroup) -> float:
     """The time in seconds until all limits of a group have room."""
-    return max(gauges[name].wait(group.queue, key) for name, key in gates_in(group.limits))
+    return max(gauges[name].wait(group.queue, key) for name, key in gates_in(group.limit_group))

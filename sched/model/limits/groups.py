@@ -1,6 +1,6 @@
 """The counts of runs from which `admission.py` decides which runs may start. Pure.
 
-The store groups runs by their column `limits`. That JSON text has the run's queue and its gates (`gates.py`). The keys
+The store groups runs by their column `limit_group`. That JSON text has the run's queue and its gates (`gates.py`). The keys
 of a limit take *turns* at its free slots.
 """
 
@@ -17,7 +17,7 @@ TENANT = "tenant:"
 class HeldGroup(NamedTuple):
     """Held runs with the same queue, limits and priority. Any of them can take a free slot.
 
-    limits: the queue and the gates, as the function `gates` returns them.
+    limit_group: the queue and the gates, as the function `gates` returns them.
     held: the number of these runs. The store may stop counting early, so there can be more.
     since: when the first of them was due.
     begun: they must not overlap, and one of them has begun, and so goes first. Finding it takes a sort of all.
@@ -25,7 +25,7 @@ class HeldGroup(NamedTuple):
     paused: they wait for the resume of their jobs. Only `Store.held_groups` returns such groups.
     """
 
-    limits: str
+    limit_group: str
     held: int
     since: str
     begun: bool = False
@@ -35,7 +35,7 @@ class HeldGroup(NamedTuple):
 
     @property
     def queue(self) -> str:
-        return queue_in(self.limits)
+        return queue_in(self.limit_group)
 
     @property
     def jobs(self) -> list[str]:
@@ -43,7 +43,7 @@ class HeldGroup(NamedTuple):
 
         A store locks their rows while it starts held runs, so that no scheduler starts a new run of them meanwhile.
         """
-        return [name.removeprefix(JOB) for name, _ in gates_in(self.limits) if name.startswith(JOB)]
+        return [name.removeprefix(JOB) for name, _ in gates_in(self.limit_group) if name.startswith(JOB)]
 
     @property
     def job(self) -> str | None:
@@ -59,7 +59,7 @@ class Slot(NamedTuple):
     cost: the sum of their costs, if they wait for a worker and one of their limits has a cost (`cost.py`).
     """
 
-    limits: str
+    limit_group: str
     running: bool
     number: int
     newest: str
@@ -67,39 +67,39 @@ class Slot(NamedTuple):
 
 
 @lru_cache(maxsize=20_000)
-def gates_in(limits: str) -> tuple[tuple[str, str], ...]:
-    """Parses the gates in a run's `limits`: the name of each limit, with the run's key."""
-    return tuple((name, key) for name, key in json.loads(limits)[1:])
+def gates_in(limit_group: str) -> tuple[tuple[str, str], ...]:
+    """Parses the gates in a run's `limit_group`: the name of each limit, with the run's key."""
+    return tuple((name, key) for name, key in json.loads(limit_group)[1:])
 
 
 @lru_cache(maxsize=20_000)
-def queue_in(limits: str) -> str:
-    return str(json.loads(limits)[0])
+def queue_in(limit_group: str) -> str:
+    return str(json.loads(limit_group)[0])
 
 
-def shared_in(limits: str) -> list[str]:
+def shared_in(limit_group: str) -> list[str]:
     """Returns the names of the limits that a group shares with many others: its handler's and its queue's.
 
     Of a handler's limits, it returns only the first. It leaves out the gates of tenants and jobs.
     """
-    first, *others = (name for name, _ in gates_in(limits))
+    first, *others = (name for name, _ in gates_in(limit_group))
     return [first] * (not first.startswith((TENANT, JOB))) + [name for name in others if name.startswith("queue:")]
 
 
 @lru_cache(maxsize=20_000)
-def turn_in(limits: str) -> tuple[str, str]:
+def rotation_gate(limit_group: str) -> tuple[str, str]:
     """Returns the limit and key under which a run takes turns: its first gate with a key, or else its first gate."""
-    gates = gates_in(limits)
+    gates = gates_in(limit_group)
     return next((gate for gate in gates if gate[1]), gates[0])
 
 
-def place_of(limits: str) -> str:
+def place_of(limit_group: str) -> str:
     """The text of the gates without the queue. A store's index sorts the groups of each queue by it."""
-    return limits[limits.index('", [') + 3 :]
+    return limit_group[limit_group.index('", [') + 3 :]
 
 
 @lru_cache(maxsize=20_000)
-def turn_place(limits: str) -> str:
-    """Returns the prefix of `place_of` that is common to all groups that share a turn (see `turn_in`)."""
-    gates, turn = gates_in(limits), turn_in(limits)
-    return json.dumps(gates[: gates.index(turn) + 1], ensure_ascii=False)[1:-1] if turn[1] else place_of(limits)
+def rotation_place(limit_group: str) -> str:
+    """Returns the prefix of `place_of` that is common to all groups that share a turn (see `rotation_gate`)."""
+    gates, turn = gates_in(limit_group), rotation_gate(limit_group)
+    return json.dumps(gates[: gates.index(turn) + 1], ensure_ascii=False)[1:-1] if turn[1] else place_of(limit_group)

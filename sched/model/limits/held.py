@@ -17,12 +17,12 @@ AHEAD_SECONDS = 1.0
 class HeldRun(NamedTuple):
     """The columns of a held run that a pause changes.
 
-    limits: JSON text.
+    limit_group: JSON text.
     again: the run returns to the schedulers, and has to pass its limits again.
     """
 
     tick: str
-    limits: str
+    limit_group: str
     again: bool = False
 
 

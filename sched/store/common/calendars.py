@@ -70,10 +70,10 @@ def held(store: Store, schedule: Schedule) -> Queries[Schedule]:
     """Like `bound`, for a schedule that is about to be stored. Nobody can delete the calendar until the transaction ends."""
     if (name := schedule.own_calendar) is None:
         return schedule
-    return schedule.using((yield from held_calendar(store, name)))
+    return schedule.using((yield from locked_calendar(store, name)))
 
 
-def held_calendar(store: Store, name: str) -> Queries[Calendar]:
+def locked_calendar(store: Store, name: str) -> Queries[Calendar]:
     """Reads a calendar, and keeps others from deleting it until the transaction ends. Raises UsageError if there is none."""
     return (yield from _found(store, name, (yield from store.hold_calendars([name]))))
 

@@ -96,7 +96,7 @@ def decide_call(store: Store, key: RunKey, fence: int, calls: Calls) -> Queries[
     result = f"[{','.join(text for place, _, text in found or () if place != ADDED)}]"
     row = row._replace(step_name=wait.name, call_of=None, error=None, attempts=None)
     yield from store.write_wait(
-        key, row := row._replace(ended_at=now, turn=wait.turn, result=result), renews=wait.renews
+        key, row := row._replace(ended_at=now, outcome_number=wait.outcome_number, result=result), renews=wait.renews
     )
     return Called(row)
 

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.edits import Cancel
-from rota.sched.model.erase import ERASED, Erased, without_rules, without_turns
+from rota.sched.model.erase import ERASED, Erased, without_rotation, without_rules
 from rota.sched.model.needs import OpenEdge
 from rota.sched.store.common.children import rows_of
 from rota.sched.store.common.limits.renew_gates import store_limits
@@ -226,9 +226,9 @@ class Erasure:
         for table in (self._job, self._run, *(each.name for each in self._ended)):  # the order in which a job moves
             if (yield from self._of_tenant(f"select 1 from {table} where {_OF_TENANT} limit 1")):
                 return False
-        now, old = (yield from self._store.lock_turns()), (yield from self._store.known_limits())
+        now, old = (yield from self._store.lock_limits()), (yield from self._store.known_limits())
         new = {
-            name: without_turns(each, self._tenant, now)
+            name: without_rotation(each, self._tenant, now)
             for name, each in (old | without_rules(old, self._tenant)).items()
         }
         yield from store_limits(self._store, old, {name: each for name, each in new.items() if each != old[name]})

@@ -55,7 +55,9 @@ def decide(store: Store, key: RunKey, fence: int, wait: Wait, asking: Asking | N
     stored = next(iter((yield from store.steps_of(key, wait.name))), None)
     if stored and stored.ended_at:
         return stored
-    step = stored or Step(wait.name, wait.number, now, None, after_turn=wait.after_turn).waiting(now, wait.seconds)
+    step = stored or Step(wait.name, wait.number, now, None, after_outcome=wait.after_outcome).waiting(
+        now, wait.seconds
+    )
     step = step._replace(signals=wait.signals)
     over = wait.over or step.is_over(now)
     if asking:
@@ -63,7 +65,7 @@ def decide(store: Store, key: RunKey, fence: int, wait: Wait, asking: Asking | N
     elif wait.signals and (signal := (yield from store.take_signal(key, step))):
         step = step._replace(signal_name=signal[0], result=signal[1])
     if step.signal_name or over:
-        step = step._replace(ended_at=now, turn=wait.turn)
+        step = step._replace(ended_at=now, outcome_number=wait.outcome_number)
     if step != stored:
         yield from store.write_wait(key, step, renews=wait.renews)
     return step

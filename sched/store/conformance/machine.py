@@ -326,7 +326,7 @@ class Protocol(RuleBasedStateMachine):
         """A ready run got a new dispatch number, or is held."""
         assert run.owner is None, "running runs are not dispatched"
         if number is None:
-            assert run.held or self._takes_turns(key.job_id), "only overlap holds runs"
+            assert run.held or self._forbids_overlap(key.job_id), "only overlap holds runs"
             assert len(self._of(key.job_id)) > 1, "it waits for another run"
         else:
             assert run.dispatch < number, "dispatch numbers rise"
@@ -338,7 +338,7 @@ class Protocol(RuleBasedStateMachine):
         elif before != "held":
             check_move("hold", before, run.state)
 
-    def _takes_turns(self, job_id: str) -> bool:
+    def _forbids_overlap(self, job_id: str) -> bool:
         return job_id in self.future and self.recurring.get(job_id, "allow") != "allow"
 
     def _ticks(self, job_id: str, ticks: list[RunKey], numbers: dict[RunKey, int]) -> None:

@@ -50,10 +50,12 @@ class _Flow:
         )
 
     def step(self, name: str, result: object = None, number: int = 1) -> bool:
-        return self.end("step", name, result=json.dumps(result), number=number, turn=number, after_turn=number - 1)
+        return self.end(
+            "step", name, result=json.dumps(result), number=number, outcome_number=number, after_outcome=number - 1
+        )
 
     def decide(self, name: str, *signals: str, seconds: float | None = None, number: int = 1) -> Step | None:
-        wait = Wait(name, number, list(signals), seconds, turn=number, after_turn=number - 1)
+        wait = Wait(name, number, list(signals), seconds, outcome_number=number, after_outcome=number - 1)
         return self.cluster.run(_common.decide(self.store, self.run.key, self.run.fence, wait))
 
     def wait(self, name: str, *signals: str, seconds: float | None = None, number: int = 1) -> object:
@@ -104,7 +106,9 @@ def test_a_step_is_stored_once_and_a_later_attempt_reads_it(cluster: Cluster) ->
     assert flow.begins()
     assert not flow.step("pay", "later")
     assert flow.step("Pay", None, 2)
-    assert [(each.step_name, json.loads(str(each.result)), each.turn, each.after_turn) for each in flow.steps()] == [
+    assert [
+        (each.step_name, json.loads(str(each.result)), each.outcome_number, each.after_outcome) for each in flow.steps()
+    ] == [
         ("pay", {"city": "Łódź"}, 1, 0),
         ("Pay", None, 2, 1),
     ]
@@ -322,7 +326,7 @@ def test_a_redrive_forgets_only_its_step_and_those_that_began_after_it(
     flow = _Flow(cluster)
     flow.step("a")
     flow.step("b", number=2)
-    flow.end("step", "c", result="null", number=3, turn=3, after_turn=1)  # it ran beside b
+    flow.end("step", "c", result="null", number=3, outcome_number=3, after_outcome=1)  # it ran beside b
     flow.step("d", number=4)
     assert flow.end("dead")
     assert (list(flow.redrive("unknown").left), flow.begins()) == ([flow.run.key], False)

@@ -12,7 +12,7 @@ from rota.sched.store.postgres.fragments.conditions import ASLEEP
 _ATTEMPTS = ("attempt", "losses", "fence", "owner", "due_at", "claimed_at", "begun_at", "lineage", "backfill")
 HISTORY_COLUMNS = ("job_id", "scheduled_for", *COPIED_TO_HISTORY, *_ATTEMPTS, "errors")
 """The columns that `history` copies from a run."""
-DEAD_COLUMNS = ("job_id", "scheduled_for", *COPIED, *_ATTEMPTS, "part", "catchup", "missed", "limits", "errors")
+DEAD_COLUMNS = ("job_id", "scheduled_for", *COPIED, *_ATTEMPTS, "part", "catchup", "missed", "limit_group", "errors")
 """The columns that `dead` copies from a run. A redrive needs them to restore it."""
 
 

@@ -106,7 +106,7 @@ create table rota.run (
   expires_at timestamptz,                   -- no attempt may begin after this time; null for no limit
   catchup boolean not null default false,   -- whether it was claimed late
   missed integer default 0,                 -- ticks skipped between the previous run and this one
-  limits text collate "C",                  -- the run's gates, as a JSON array: the queue, and each limit
+  limit_group text collate "C",             -- the run's gates, as a JSON array: the queue, and each limit
                                             -- with the run's key. The gate job:ID is open while that job has no run under way.
                                             -- It is text, so that an index groups equal values, and finds them by prefix
   paced boolean not null default false,     -- one of its limits had a rate or hours when it was published, so its begin has to check them
@@ -134,7 +134,7 @@ create table rota.run (
   cancel_reason text,                       -- who cancelled it, and why
   lineage jsonb,                            -- an array, one entry for each redrive: when, by whom, and the cause of death
   backfill text,                            -- who has backfilled the tick, and why it was missed; null for other runs
-  given_turn_at timestamptz,                -- since when a held backfilled run goes before the next tick of its schedule
+  promoted_at timestamptz,                  -- since when a held backfilled run goes before the next tick of its schedule
   primary key (job_id, scheduled_for),
   constraint run_owned check ((state = 'running') = (owner is not null and fence is not null)),
   constraint run_retry check (state = 'sleeping' or (state = 'retrying') = (retry_at is not null))
@@ -153,18 +153,18 @@ alter table rota.run
 -- The indexes find held runs by `waits_for`. No index mentions `state`, so that the update of a begin stays heap-only.
 create index run_ready on rota.run (part, queue, ready_at) where ready_at is not null;
 create index run_claimed on rota.run (claimed_at) where waits_for is null;
-create index run_slots on rota.run (limits) where limits is not null and waits_for is null;
+create index run_slots on rota.run (limit_group) where limit_group is not null and waits_for is null;
 create index run_earlier on rota.run (queue, scheduled_for)
-  where (limits is not null or order_key is not null) and ready_at is null and dispatch > 0;
+  where (limit_group is not null or order_key is not null) and ready_at is null and dispatch > 0;
 create index run_waiting on rota.run (waits_for, ready_at) where waits_for <> 'limit';
 create index run_urgent on rota.run (queue, ((policy -> 'priority')::int) desc, scheduled_for)
   where policy -> 'priority' between '1' and '9' and ready_at is null and dispatch > 0;
 create index run_urgent_ready on rota.run (queue, ((policy -> 'priority')::int), ready_at)
   where policy -> 'priority' between '1' and '9' and ready_at is not null;
-create index run_urgent_held on rota.run (((policy -> 'priority')::int), limits)
+create index run_urgent_held on rota.run (((policy -> 'priority')::int), limit_group)
   where policy -> 'priority' between '1' and '9' and waits_for = 'limit';
 create index run_held on rota.run
-  (limits, (case when policy -> 'priority' between '1' and '9' then (policy -> 'priority')::int else 0 end), due_at)
+  (limit_group, (case when policy -> 'priority' between '1' and '9' then (policy -> 'priority')::int else 0 end), due_at)
   where waits_for = 'limit';
 create index run_held_until on rota.run (expires_at) where waits_for in ('limit', 'pause') and expires_at is not null;
 create index run_tenant on rota.run (tenant, scheduled_for, job_id) where tenant is not null;
@@ -233,7 +233,7 @@ create table rota.dead (
   errors jsonb,
   lineage jsonb,
   backfill text,
-  limits text collate "C",                  -- shows whether the run may overlap others, even after its schedule has ended
+  limit_group text collate "C",             -- shows whether the run may overlap others, even after its schedule has ended
   primary key (job_id, scheduled_for)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 create index dead_queue on rota.dead (queue, died_at);
@@ -361,6 +361,16 @@ create table rota.limits (
   own jsonb not null default '{}',          -- the rules that users have set, which override them
   gauge_state jsonb not null default '{}'   -- its circuit breaker, and which key is served next
 ) with (fillfactor = 50);
+
+create table rota.pause_change (            -- the latest pauses and resumes of limits (sched/store/common/limits/pause_changes.py)
+  id text primary key,
+  target text not null,                     -- the name of a limit, queue:NAME or tenant:NAME
+  did text not null,                        -- paused or resumed
+  changed_by text not null,
+  changed_at text not null,                 -- RFC 3339 in UTC
+  reason text,
+  tenant text                               -- that of a limit tenant:NAME
+);
 
 create table rota.latest_start (            -- when a run last began under each rate limit; sched/model/limits/pace.py has the rule
   scope text primary key,                   -- a hash of the limit's name, with or without a key
@@ -536,7 +546,7 @@ create table rota.mailbox_binding (
   primary key (exchange, lease, routing_key)
 );
 
-create table rota.mailbox_letter (
+create table rota.mailbox_message (
   lease uuid not null,
   id bigint generated always as identity,
   until timestamptz not null,
@@ -670,8 +680,8 @@ create table rota.step (                    -- the stored results of a run's ste
   signals text[],                           -- the signals that end a wait earlier; empty for a sleep
   signal_name text,                         -- the one that has ended it
   checked_at timestamptz not null default clock_timestamp(),  -- once this is older than history is kept, housekeeping checks for the run
-  turn integer,                             -- its place in the order in which the handler gets the outcomes
-  after_turn integer,                       -- the highest turn that the handler had got when it began
+  outcome_number integer,                   -- its place in the order in which the handler gets the outcomes
+  after_outcome integer,                    -- the highest outcome_number that the handler had got when it began
   call_of text,                             -- in the row of a call that has no result, the name of its step
   error text,                               -- the latest error of that call
   attempts integer,                         -- how often the call has failed
@@ -711,8 +721,11 @@ create table rota.signal (
   start text,                               -- the request of the submit that has sent it, as JSON (sched/store/common/start_signals.py)
   follows boolean not null default false,   -- if its job ends without taking it, it goes to the next job with the key of that request
   founder boolean not null default false,   -- its job was started for it
+  number integer,                           -- how many signals its job had with it (RECOUNT in sched/model/steps.py)
   primary key (job_id, key)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
+create index signal_latest on rota.signal (job_id, sent_at, number) where number is not null;
+create index signal_next on rota.signal (job_id, taken_by, signal_name, sent_at, key);
 create index signal_checked on rota.signal (checked_at);
 create index signal_unread on rota.signal (job_id) where follows and taken_by is null;
 
@@ -720,7 +733,7 @@ create index signal_unread on rota.signal (job_id) where follows and taken_by is
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0915');
+insert into rota.migration values ('0919');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
-insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
+insert into rota.duty (name) values ('recovery'), ('retention'), ('limits');
 insert into rota.access (amqp_user, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

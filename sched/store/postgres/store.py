@@ -403,7 +403,7 @@ class PostgresStore(Base):
     end_schedule = static(lambda: apply.end_schedule)
 
     clock = static(lambda: limits.clock)
-    lock_turns = static(lambda: limits.lock_turns)
+    lock_limits = static(lambda: limits.lock_limits)
     known_limits = static(lambda: limits.known_limits)
     named_limits = static(lambda: limits.named_limits)
     write_limits = static(lambda: limits.write_limits)

@@ -9,7 +9,7 @@ from datetime import datetime
 
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
-from rota.sched.model.limits.admission import AGAIN, HeldGroup, Slot, Turns
+from rota.sched.model.limits.admission import AGAIN, Admission, HeldGroup, Slot
 from rota.sched.model.run import Run
 from rota.sched.model.states import is_pending, is_under_way, states_that, takes_slot
 from rota.sched.store.common.limits.admission import free_of
@@ -26,23 +26,27 @@ _j, _r = t.job.c, t.run.c
 GOING = sa.select(t.queue.c.queue, t.queue.c.cap).where(~t.queue.c.paused)
 """The queues that are not paused, each with its cap on runs that are published but have not begun."""
 
-_ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id, ~t.BACKFILLED | t.HAS_TURN)
+_ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id, ~t.BACKFILLED | t.GOES_NEXT)
 FREE_SCHEDULES = sa.select(t.job).where(_j.is_schedule, _j.waits_for == "limit", ~_j.paused, ~_ALIVE)
 """Schedules that have waited for their runs to end, and can continue. A backfilled run counts only if it has the turn."""
 
 _HELD = sa.select(*t.RUN).where(_r.waits_for == "limit").order_by(_r.due_at).with_for_update(skip_locked=True)
 _PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), t.PUBLISHED)
-_COUNTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
-_SLOTS = _COUNTS.where(_r.limits.is_not(None), _PUBLISHED)
-_GROUPS = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).group_by(_r.limits)
-_GROUPS_IN = _GROUPS.add_columns(_r.urgency).group_by(_r.urgency).where(_r.waits_for == "limit", _r.limits.in_(KEYS))
+_COUNTS = sa.select(_r.limit_group, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(
+    _r.limit_group, _r.state
+)
+_SLOTS = _COUNTS.where(_r.limit_group.is_not(None), _PUBLISHED)
+_GROUPS = sa.select(_r.limit_group, sa.func.count(), sa.func.min(_r.due_at)).group_by(_r.limit_group)
+_GROUPS_IN = (
+    _GROUPS.add_columns(_r.urgency).group_by(_r.urgency).where(_r.waits_for == "limit", _r.limit_group.in_(KEYS))
+)
 _ANY_HELD = sa.select(_r.waits_for).where(_r.waits_for == "limit").limit(1)
 _ROWS = 200
 """`held_between` reads this many index entries at a time, and then jumps to the next group."""
-_BETWEEN = sa.select(_r.limits).where(_r.waits_for == "limit", _r.limits > sa.bindparam("low"))
-_BETWEEN = _BETWEEN.where(_r.limits < sa.bindparam("high")).order_by(_r.limits).limit(_ROWS)
+_BETWEEN = sa.select(_r.limit_group).where(_r.waits_for == "limit", _r.limit_group > sa.bindparam("low"))
+_BETWEEN = _BETWEEN.where(_r.limit_group < sa.bindparam("high")).order_by(_r.limit_group).limit(_ROWS)
 _PROBES = _HELD.order_by(None).order_by(sa.func.coalesce(_r.begun_at, ""), _r.due_at)
-_IN_TURN = _HELD.order_by(None).order_by(_r.begun_at.is_(None), _r.due_at)
+_BEGUN_FIRST = _HELD.order_by(None).order_by(_r.begun_at.is_(None), _r.due_at)
 """For runs that must not overlap. One that has begun goes on first, although a sleep has made it due later."""
 
 
@@ -56,7 +60,7 @@ def free_jobs(store: Base, ids: Sequence[str]) -> Queries[set[str]]:
         job_id for (job_id,) in (yield Query(jobs.with_for_update(skip_locked=True)))
     }
     under_way = _r.state.in_(states_that(is_under_way)) | (_r.ended_at.is_(None) & _r.begun_at.is_not(None))
-    of_jobs = sa.select(_r.job_id, sa.case((_r.waits_for == "limit", _r.limits))).where(_r.job_id.in_(ids))
+    of_jobs = sa.select(_r.job_id, sa.case((_r.waits_for == "limit", _r.limit_group))).where(_r.job_id.in_(ids))
     busy = yield Query(of_jobs.where(sa.or_(_PUBLISHED, under_way)))
     # The attempt of a replaced job may have ended before the replacement was committed.
     if replaced := (yield from replacements({job for job, _ in busy})):
@@ -67,8 +71,10 @@ def free_jobs(store: Base, ids: Sequence[str]) -> Queries[set[str]]:
     return free_of({*ids} - locked - firing, busy)
 
 
-def ahead(limits: str, due_at: str, most: int, priority: int) -> Queries[int]:
-    held = sa.select(sa.func.count()).where(_r.waits_for == "limit", t.in_group(limits, priority), _r.due_at < due_at)
+def ahead(limit_group: str, due_at: str, most: int, priority: int) -> Queries[int]:
+    held = sa.select(sa.func.count()).where(
+        _r.waits_for == "limit", t.in_group(limit_group, priority), _r.due_at < due_at
+    )
     return min(most, (yield Query(held))[0][0])
 
 
@@ -96,9 +102,9 @@ def held_in(gates: Sequence[str], most: int) -> Queries[list[HeldGroup]]:
 
 
 def cost_arguments(gates: Sequence[str], most: int | None, priority: int) -> Queries[list[tuple[str, str, str | None]]]:
-    runs = sa.select(_r.limits, _r.handler, _r.args)
+    runs = sa.select(_r.limit_group, _r.handler, _r.args)
     if most is None:
-        return (yield from in_portions(runs.where(_PUBLISHED, _r.state != "running", _r.limits.in_(KEYS)), gates))
+        return (yield from in_portions(runs.where(_PUBLISHED, _r.state != "running", _r.limit_group.in_(KEYS)), gates))
     found = []
     for each in gates:
         held = runs.where(_r.waits_for == "limit", t.in_group(each, priority))
@@ -108,17 +114,17 @@ def cost_arguments(gates: Sequence[str], most: int | None, priority: int) -> Que
 
 def withdraw_groups(store: Base, name: str, gates: Sequence[str]) -> Queries[None]:  # noqa: ARG001 - the gates have the name
     now = yield from store.now()
-    runs = yield from store.lock_free_runs(_PUBLISHED, _r.state != "running", _r.limits.in_(gates))
+    runs = yield from store.lock_free_runs(_PUBLISHED, _r.state != "running", _r.limit_group.in_(gates))
     yield from store.write(run.withdrawn(now) for run in runs)
 
 
-def next_starts(store: Base, now: datetime, most: int, *, dry: bool = True) -> Queries[Turns]:
+def next_starts(store: Base, now: datetime, most: int, *, dry: bool = True) -> Queries[Admission]:
     """Decides which held runs may start now, but does not start them.
 
     Unless `dry`, it also takes back runs that use up a limit in a queue without workers.
     """
     if not (yield Query(_ANY_HELD)):
-        return Turns({}, {}, AGAIN)
+        return Admission({}, {}, AGAIN)
     going = {name for name, _ in (yield Query(GOING))} - {*store.closed}
     return (yield from look(store, store.bookmarks, going, now, most, dry=dry))
 
@@ -128,18 +134,18 @@ def admit(store: Base, node: int, most: int) -> Queries[list[Run]]:
 
     A run whose gates are outdated does not start. It returns to the schedulers, whose next claim computes new gates.
     """
-    at = yield from store.lock_turns()
+    at = yield from store.lock_limits()
     turns, runs = (yield from next_starts(store, at, most, dry=False)), []
     for group, number in turns.take.items():
-        first = _IN_TURN if group.begun else _PROBES if group in turns.probes else _HELD
-        which = _r.limits == group.limits if group.begun else t.in_group(group.limits, group.priority)
+        first = _BEGUN_FIRST if group.begun else _PROBES if group in turns.probes else _HELD
+        which = _r.limit_group == group.limit_group if group.begun else t.in_group(group.limit_group, group.priority)
         runs += [Run(*row) for row in (yield Query(first.where(which).limit(number)))]
     passed = yield from gates_of(store, runs)
-    yield from store.write(run.withdrawn(rfc3339(at)) for run in runs if passed[run.key] != run.limits)
-    runs = [run for run in runs if passed[run.key] == run.limits]
+    yield from store.write(run.withdrawn(rfc3339(at)) for run in runs if passed[run.key] != run.limit_group)
+    runs = [run for run in runs if passed[run.key] == run.limit_group]
     paused = yield from hold_paused(runs)
     starting = [run for run in runs if run.key not in paused]
-    if states := turns.states_after(str(run.limits) for run in starting):
+    if states := turns.states_after(str(run.limit_group) for run in starting):
         limits = yield from store.named_limits(list(states))
         yield from store.write_limits({name: replace(limits[name], state=state) for name, state in states.items()})
     starting = [run._replace(due_at=min(run.due_at, rfc3339(at))) for run in starting]  # see backfill.GIVE_WAY

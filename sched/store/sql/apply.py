@@ -15,7 +15,7 @@ lazy from rota.sched.store.sql.base import Base
 
 
 def lock_declarations(store: Base) -> Queries[None]:
-    yield from store.lock_turns()
+    yield from store.lock_limits()
 
 
 def declared_jobs(app: str, names: Sequence[str]) -> Queries[list[str]]:

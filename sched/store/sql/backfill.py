@@ -12,7 +12,7 @@ from rota.sched.base.stored_words import SERIES, Skip
 from rota.sched.model.attempts import ACTED_OUTSIDE, AFTER_COMMIT
 from rota.sched.model.backfill import Fill, Recorded, rest_of_series
 from rota.sched.model.limits.gates import gates
-from rota.sched.model.planning import takes_turns
+from rota.sched.model.planning import forbids_overlap
 from rota.sched.model.policy import with_nominal
 from rota.sched.model.run import Run, claimed
 from rota.sched.store.sql import tables as t
@@ -51,11 +51,11 @@ def add_fills(store: Base, job_id: str, schedule: Schedule, fills: Sequence[Fill
         )
         for fill in fills
     ]
-    # The runs get their column `limits` now, because it also records that they must not overlap. That rule comes from
+    # The runs get their column `limit_group` now, because it also records that they must not overlap. That rule comes from
     # the schedule's `overlap` policy, and the schedule may have ended by the time that they are due.
-    mine = gates((yield from limits_of(store, [job]))(job), runs[0], alone=takes_turns(job.schedule))
+    mine = gates((yield from limits_of(store, [job]))(job), runs[0], alone=forbids_overlap(job.schedule))
     replaced = yield from store.runs_of([run.key for run in runs])
-    yield from store.replace_rows([run._replace(limits=mine) for run in runs])
+    yield from store.replace_rows([run._replace(limit_group=mine) for run in runs])
     s = t.step.c
     if begun := [old.scheduled_for for old in replaced.values() if old.begun_at or old.lineage or old.backfill]:
         waits = (s.ended_at.is_(None), s.call_of.is_(None))

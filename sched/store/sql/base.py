@@ -22,7 +22,7 @@ from rota.sched.store.transaction import Queries, Query, Transaction, transactio
 from rota.sched.store.values import Event
 from rota.sched.store.views import Check, Filter
 lazy from rota.sched.base.ids import RunKey
-lazy from rota.sched.model.limits.admission import Turns
+lazy from rota.sched.model.limits.admission import Admission
 lazy from rota.sched.model.urgent import Rooms
 lazy from rota.sched.store.protocol import AsyncStoreConnection
 
@@ -196,7 +196,7 @@ class Base(BaseStore):
         """The earliest time at which a job or a run is due."""
 
     @abstractmethod
-    def next_starts(self, now: datetime, most: int) -> Queries[Turns]:
+    def next_starts(self, now: datetime, most: int) -> Queries[Admission]:
         """The held runs that could start now."""
 
     @abstractmethod

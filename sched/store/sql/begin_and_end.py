@@ -114,7 +114,7 @@ def _count_starts(store: Base, runs: Sequence[Run]) -> Queries[tuple[Collection[
 
     Returns the runs that have a rate or hours, and the seconds to wait for each run that is too early.
     """
-    gates = {run.key: run.limits for run in sorted(runs, key=attrgetter("due_at")) if run.limits}
+    gates = {run.key: run.limit_group for run in sorted(runs, key=attrgetter("due_at")) if run.limit_group}
     limits = yield from store.named_limits({name for each in gates.values() for name, _ in gates_in(each)})
     timed = {key: each for key, each in gates.items() if has_hours(limits, each)}
     closed = shut_out((yield from with_hours(store, limits)), timed, (yield from store.clock())) if timed else {}

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.backfill import GIVE_WAY
 from rota.sched.model.limits import gates, only_alone
-from rota.sched.model.planning import Beside, Due, TickPlan, own_calendar, replaced_by, takes_turns
+from rota.sched.model.planning import Beside, Due, TickPlan, forbids_overlap, own_calendar, replaced_by
 from rota.sched.model.policy import with_nominal
 from rota.sched.model.run import Run, claimed, expiry, never_ran
 from rota.sched.store.common.calendars import read_calendars
@@ -48,8 +48,8 @@ def _alive(job_id: str) -> Queries[tuple[int, Beside | None]]:
     if not (yield Query(_ANY_BACKFILLED, {"job": job_id})):
         return len(own), None
     admitted = [datetime.fromisoformat(run.since) for run in own if run.state != "held"]
-    has_turn = yield Query(_ANY_BACKFILLED.where(t.HAS_TURN), {"job": job_id})
-    return len(own), Beside(min(admitted, default=None), bool(has_turn))
+    goes_next = yield Query(_ANY_BACKFILLED.where(t.GOES_NEXT), {"job": job_id})
+    return len(own), Beside(min(admitted, default=None), bool(goes_next))
 
 
 @transaction()
@@ -68,7 +68,7 @@ def fire(store: Base, node: int, limit: int) -> Queries[Fired]:
         calendar = calendars.get(own_calendar(row.schedule) or "")
         ahead = [datetime.fromisoformat(at) for at in json.loads(row.ahead or "[]")]
         job = Due(row.id, row.scheduled_for, row.schedule, row.runs_left, row.missed, row.zone_data, ahead, calendar)
-        live, beside = (yield from _alive(row.id)) if takes_turns(row.schedule) else (0, None)
+        live, beside = (yield from _alive(row.id)) if forbids_overlap(row.schedule) else (0, None)
         ticks.add(job, live=live, beside=beside)
     runs, cancelled = yield from apply(store, ticks, node)
     dispatches = sorted(run.to_dispatch() for run in (*admitted, *runs))
@@ -96,7 +96,7 @@ def apply(store: Base, ticks: TickPlan, node: int | None) -> Queries[tuple[list[
     for job_id in ticks.yielding:
         for (tick,) in (yield Query(_FIRST_HELD, {"job": job_id})):
             first = yield from store.lock_free_runs(_r.job_id == job_id, _r.scheduled_for == tick)
-            yield from store.write(run._replace(given_turn_at=now) for run in first if run.state == "held")
+            yield from store.write(run._replace(promoted_at=now) for run in first if run.state == "held")
     ids = {each.job_id for some in (ticks.moved, ticks.skipped, ticks.fired) for each in some}
     rows: list[Any] = yield Query(sa.select(t.job).where(j.id.in_(ids)))
     jobs, limits = {row.id: row for row in rows}, (yield from limits_of(store, rows))
@@ -105,12 +105,12 @@ def apply(store: Base, ticks: TickPlan, node: int | None) -> Queries[tuple[list[
         job, tick = jobs[fire.job_id], rfc3339(fire.at)
         run = claimed(job, tick, job.next_run_at if tick == job.scheduled_for and not fire.several else tick, now)
         run = run._replace(catchup=fire.catchup, missed=fire.missed, policy=with_nominal(run.policy, fire.nominal))
-        mine = gates(limits(job), run, alone=takes_turns(job.schedule))
+        mine = gates(limits(job), run, alone=forbids_overlap(job.schedule))
         # `fire.waits` says that the run has to wait for earlier runs of its job. Without it, only real limits can hold
         # the run, and the rule against overlap cannot. If a user's change has created the run (`node` is None), a
         # scheduler checks its limits later.
         if mine is None or node is None or (only_alone(mine) and not fire.waits):
-            new.append(run._replace(limits=mine))
+            new.append(run._replace(limit_group=mine))
         else:
             new.append(run.held(mine))
     yield from store.add(
@@ -146,7 +146,7 @@ def _give_way(store: Base, jobs: Collection[str], now: str) -> Queries[None]:
     if not jobs:
         return
     due = (_r.ended_at.is_(None), _r.due_at <= now)
-    runs = yield from store.lock_free_runs(_r.job_id.in_(jobs), t.BACKFILLED, ~t.HAS_TURN, *due)
+    runs = yield from store.lock_free_runs(_r.job_id.in_(jobs), t.BACKFILLED, ~t.GOES_NEXT, *due)
     later = ((run, shifted(now, len(runs) * GIVE_WAY + n / 1e6)) for n, run in enumerate(runs, 1))
     yield from store.write(run._replace(due_at=at, expires_at=expiry(at, run.policy)) for run, at in later)
 

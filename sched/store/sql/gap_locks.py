@@ -18,7 +18,7 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import insert_missing, locking
 from rota.sched.store.sql.changes import cancel_job, cancel_runs
 from rota.sched.store.sql.handlers import add_queues_apart
-from rota.sched.store.sql.limits import lock_limits
+from rota.sched.store.sql.limits import read_and_lock
 from rota.sched.store.sql.pauses import write_pauses
 from rota.sched.store.sql.start_signals import unbegun
 from rota.sched.store.transaction import Queries, Query
@@ -55,13 +55,13 @@ class _Latest:
         yield from add_queues_apart(self.wrapped, {columns["queue"]})
         yield from self.wrapped.redefine(job_id, columns)
 
-    # A change of limits holds `lock_turns`, for which schedulers wait in any case. So it may lock gaps.
+    # A change of limits holds `lock_limits`, for which schedulers wait in any case. So it may lock gaps.
 
     @staticmethod
     def known_limits() -> Queries[dict[str, StoredLimit]]:
-        return lock_limits(None)
+        return read_and_lock(None)
 
-    named_limits = staticmethod(lock_limits)
+    named_limits = staticmethod(read_and_lock)
 
     def write_limits(self, limits: Mapping[str, StoredLimit]) -> Queries[None]:
         """Always writes the pauses, because the snapshot does not show whether they change."""

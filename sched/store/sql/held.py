@@ -50,7 +50,7 @@ def write_held(store: Base, job_id: str, runs: Sequence[HeldRun]) -> Queries[Non
     for key, run in (yield from store.runs_of(changes)).items():
         _, limits, again = changes[key]
         changed.append(
-            run.withdrawn(max(now, run.due_at))._replace(limits=limits) if again else run.held(limits, "pause")
+            run.withdrawn(max(now, run.due_at))._replace(limit_group=limits) if again else run.held(limits, "pause")
         )
     yield from store.write(changed)
 
@@ -89,10 +89,10 @@ def hold_paused(runs: Sequence[Run]) -> Queries[dict[RunKey, Run]]:
         return {}
     locked = dict((yield Query(_PAUSED.with_for_update(skip_locked=True), {"keys": sorted(since)})))
     held = {}
-    # A held run must name at least one limit in its column `limits`. So a run without any gets the one that forbids
+    # A held run must name at least one limit in its column `limit_group`. So a run without any gets the one that forbids
     # overlapping runs of its job, until a scheduler computes the column again.
     for run in stopped:
-        limits = str(run.limits or gates((), run, alone=True))
+        limits = str(run.limit_group or gates((), run, alone=True))
         held[run.key] = run.held(limits, "pause" if run.key in own or run.job_id in locked else "limit")
     yield from Base.replace_rows([*held.values()])
     return held

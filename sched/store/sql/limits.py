@@ -9,7 +9,7 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.model.limits.gates import JOB, StoredLimit, gates, is_alone, outside, place_limits
-from rota.sched.model.planning import takes_turns
+from rota.sched.model.planning import forbids_overlap
 from rota.sched.model.run import Run
 from rota.sched.model.states import is_admitted, states_that
 from rota.sched.store.common.limits.renew_gates import Progress
@@ -36,7 +36,7 @@ A `ready_at` normally means that the run waits for a new message. But if the run
 can still arrive.
 """
 _ALONE = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.ended_at.is_(None))
-_ALONE = _ALONE.where(_r.limits.contains(f'["{JOB}' + _r.job_id))
+_ALONE = _ALONE.where(_r.limit_group.contains(f'["{JOB}' + _r.job_id))
 """The jobs whose runs must not overlap. Once a schedule has ended, only the gates of its runs show that.
 
 A dead run keeps its gates, so that the rule still holds after a redrive.
@@ -48,7 +48,7 @@ def clock(store: Base) -> Queries[datetime]:
     return datetime.fromisoformat((yield from store.now()))
 
 
-def lock_turns(store: Base) -> Queries[datetime]:
+def lock_limits(store: Base) -> Queries[datetime]:
     yield Query(sa.select(t.store.c.id).with_for_update())
     return (yield from store.clock())
 
@@ -61,7 +61,7 @@ def named_limits(names: Collection[str]) -> Queries[dict[str, StoredLimit]]:
     return _by_name((yield from in_portions(_NAMED, names)))
 
 
-def lock_limits(names: Collection[str] | None) -> Queries[dict[str, StoredLimit]]:
+def read_and_lock(names: Collection[str] | None) -> Queries[dict[str, StoredLimit]]:
     """Reads these limits, or all. With the lock, it also sees past the snapshot of a caller's transaction."""
     if names is None:
         return _by_name((yield Query(_LIMITS.with_for_update())))
@@ -115,7 +115,7 @@ def withdraw(store: Base, name: str | None) -> Queries[None]:
     yield from store.write(run.withdrawn(now) for run in outside_ if run.state != "running")
     # Running runs continue, but count from now on.
     counted = [run for run in outside_ if run.state == "running"]
-    yield from store.write(run._replace(limits=gates(limits(run), run, alone=is_alone(run))) for run in counted)
+    yield from store.write(run._replace(limit_group=gates(limits(run), run, alone=is_alone(run))) for run in counted)
 
 
 def renewal() -> Queries[Progress | None]:
@@ -143,10 +143,10 @@ def renew_gates(store: Base, after: Sequence[str] | None, most: int) -> Queries[
 def outdated(store: Base, take: Mapping[HeldGroup, int]) -> Queries[set[str]]:
     runs = []
     for group, number in take.items():
-        rows = yield Query(_HELD.where(t.in_group(group.limits, group.priority)).order_by(_r.due_at).limit(number))
+        rows = yield Query(_HELD.where(t.in_group(group.limit_group, group.priority)).order_by(_r.due_at).limit(number))
         runs += [Run(*row) for row in rows]
     new = yield from _new_gates(store, runs)
-    return {str(run.limits) for run in runs if run.key in new}
+    return {str(run.limit_group) for run in runs if run.key in new}
 
 
 def _new_gates(store: Base, runs: Sequence[Run]) -> Queries[dict[RunKey, str | None]]:
@@ -156,7 +156,7 @@ def _new_gates(store: Base, runs: Sequence[Run]) -> Queries[dict[RunKey, str | N
     """
     held = [run for run in runs if run.waits_for == "limit"]
     new = yield from gates_of(store, held)
-    return {run.key: new[run.key] for run in held if new[run.key] != run.limits}
+    return {run.key: new[run.key] for run in held if new[run.key] != run.limit_group}
 
 
 def hold(store: Base, runs: Sequence[Run], new: Collection[RunKey]) -> Queries[list[Run]]:
@@ -164,7 +164,7 @@ def hold(store: Base, runs: Sequence[Run], new: Collection[RunKey]) -> Queries[l
     limits = yield from gates_of(store, runs, new)
     yield from store.write(run.held(mine) for run in runs if (mine := limits[run.key]))
     store.bookmarks.note(filter(None, limits.values()))
-    return [run._replace(limits=None) for run in runs if not limits[run.key]]
+    return [run._replace(limit_group=None) for run in runs if not limits[run.key]]
 
 
 def gates_of(store: Base, runs: Sequence[Run], new: Collection[RunKey] = ()) -> Queries[dict[RunKey, str | None]]:
@@ -176,7 +176,7 @@ def gates_of(store: Base, runs: Sequence[Run], new: Collection[RunKey] = ()) -> 
         return {}
     limits = yield from limits_of(store, runs)
     schedules: dict[str, str] = dict((yield Query(_SCHEDULES, {"ids": sorted({run.job_id for run in runs})})))
-    alone = {job for job, schedule in schedules.items() if takes_turns(schedule)}
+    alone = {job for job, schedule in schedules.items() if forbids_overlap(schedule)}
     if ended := {run.job_id for run in runs if run.key not in new} - schedules.keys():
         alone |= {job for (job,) in (yield Query(_ALONE, {"ids": sorted(ended)}))}
     return {run.key: gates(limits(run), run, alone=run.job_id in alone) for run in runs}

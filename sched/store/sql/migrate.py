@@ -26,7 +26,7 @@ lazy from alembic import command
 lazy from alembic.config import Config
 lazy from alembic.ddl.impl import DefaultImpl
 
-LATEST = "0036"
+LATEST = "0037"
 """The last migration in this package. `tables.py` describes its result."""
 
 TRIES = 4

@@ -78,7 +78,7 @@ def keep_step(end: End, now: str) -> Queries[bool]:
     if (yield from steps_of(end.key, str(end.reason))):
         return False
     step = Step(str(end.reason), end.number, shifted(now, -end.seconds), now, end.result)
-    yield from add_waits(end.key, [step._replace(turn=end.turn, after_turn=end.after_turn)])
+    yield from add_waits(end.key, [step._replace(outcome_number=end.outcome_number, after_outcome=end.after_outcome)])
     return True
 
 

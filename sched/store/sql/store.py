@@ -427,7 +427,7 @@ class SqlStore(Base):
     end_schedule = method(lambda: apply.end_schedule)
 
     clock = method(lambda: limits.clock)
-    lock_turns = method(lambda: limits.lock_turns)
+    lock_limits = method(lambda: limits.lock_limits)
     known_limits = static(lambda: limits.known_limits)
     named_limits = static(lambda: limits.named_limits)
     write_limits = method(lambda: limits.write_limits)

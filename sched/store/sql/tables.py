@@ -46,7 +46,7 @@ _TYPES = {
     "call_id": sa.String(36),
     **dict.fromkeys(("fingerprints", "start"), _JSON),
     "version_num": sa.String(32),
-    "limits": sa.String(GATES_LIMIT),
+    "limit_group": sa.String(GATES_LIMIT),
     **dict.fromkeys(("handler", "amqp_user", "reported_handler"), sa.String(255)),
     **dict.fromkeys(
         ("args", "policy", "schedule", "errors", "lineage", "result", "checkpoint", "stats", "changes"), _JSON
@@ -56,7 +56,7 @@ _TYPES = {
         _JSON,
     ),
     **dict.fromkeys(("dispatch", "scheduler", "fence", "owner", "watermark", "last"), sa.BigInteger()),
-    **dict.fromkeys(("number", "position", "turn", "after_turn"), sa.BigInteger()),
+    **dict.fromkeys(("number", "position", "outcome_number", "after_outcome"), sa.BigInteger()),
     **dict.fromkeys(
         ("attempt", "attempts", "losses", "audits", "missed", "runs", "runs_left", "version", "pid", "cap", "place"),
         sa.Integer(),
@@ -217,7 +217,7 @@ run = _table(
     sa.Index("rota_run_ready", "queue", "ready_at"),
     sa.Index("rota_run_state", "state", "ended_at"),
     sa.Index("rota_run_ended", "ended_at"),
-    sa.Index("rota_run_held", "waits_for", "limits", "due_at"),
+    sa.Index("rota_run_held", "waits_for", "limit_group", "due_at"),
     *_by_urgency("run", "ready_at", "waits_for"),
     _by_tenant("run", "scheduled_for", "job_id"),
 )
@@ -284,7 +284,7 @@ mailbox_binding = _table(
 )
 """In `mailbox_lease` and `mailbox_binding`, `id` and `exchange` are hashes, because MariaDB and MySQL ignore trailing spaces."""
 mailbox_message = _numbered(
-    "mailbox_message", "lease until body", sa.Index("rota_mailbox_letter_lease", "lease", "until")
+    "mailbox_message", "lease until body", sa.Index("rota_mailbox_message_lease", "lease", "until")
 )
 run_start = _table("run_start", "job_id scheduled_for", "attempt")
 """For the worker of another framework, the latest attempt of each run whose task has really started."""
@@ -293,7 +293,7 @@ step = _table(
     "step",
     "job_id scheduled_for step_name",
     "number begun_at checked_at",
-    "ended_at result until signals signal_name turn after_turn call_of error attempts checkpoint call_id fingerprints "
+    "ended_at result until signals signal_name outcome_number after_outcome call_of error attempts checkpoint call_id fingerprints "
     "timed_out waits_for",
     sa.Index("rota_step_checked", "checked_at"),
     sa.Index("rota_step_call", "call_id"),
@@ -383,13 +383,13 @@ RUN = [run.c[name] for name in Run._fields]
 BACKFILLED = run.c.backfill.is_not(None)
 PUBLISHED = run.c.ready_at.is_(None) & run.c.waits_for.is_(None)
 """Whether a live run needs no new message."""
-HAS_TURN = sa.or_(
+GOES_NEXT = sa.or_(
     run.c.state.in_(states_that(is_admitted)) & PUBLISHED,
     run.c.begun_at.is_not(None),
-    run.c.given_turn_at.is_not(None),
+    run.c.promoted_at.is_not(None),
 )
 """Whether a backfilled run goes before the next tick of its schedule (`planning.Beside`)."""
-MAY_OVERTAKE = run.c.limits.is_not(None) | run.c.order_key.is_not(None)
+MAY_OVERTAKE = run.c.limit_group.is_not(None) | run.c.order_key.is_not(None)
 """Whether a run can begin ahead of its message (`Store.earlier_runs`)."""
 LIVE_OR_DEAD = sa.or_(run.c.ended_at.is_(None), run.c.state == "dead")
 
@@ -399,9 +399,9 @@ def of_run(table: sa.Table, key: RunKey) -> sa.ColumnElement[bool]:
     return sa.and_(table.c.job_id == key.job_id, table.c.scheduled_for == key.scheduled_for)
 
 
-def in_group(limits: str, priority: int) -> sa.ColumnElement[bool]:
+def in_group(limit_group: str, priority: int) -> sa.ColumnElement[bool]:
     """The condition that a held run belongs to this `HeldGroup`."""
-    return (run.c.limits == limits) & (sa.func.coalesce(run.c.urgency, 0) == priority)
+    return (run.c.limit_group == limit_group) & (sa.func.coalesce(run.c.urgency, 0) == priority)
 
 
 def job_is_waiting(columns: Any) -> sa.ColumnElement[bool]:

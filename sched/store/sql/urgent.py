@@ -35,7 +35,7 @@ _WAITING = sa.select(sa.func.count()).where(
 )
 _ROOM = sa.select(t.queue.c.cap, _WAITING.scalar_subquery())
 _ROOM = _ROOM.where(t.queue.c.queue == sa.bindparam("queue"), ~t.queue.c.paused)
-_HELD = sa.select(_r.urgency, _r.limits).where(_r.urgency.is_not(None), _r.waits_for == "limit").distinct()
+_HELD = sa.select(_r.urgency, _r.limit_group).where(_r.urgency.is_not(None), _r.waits_for == "limit").distinct()
 
 
 def urgent_lanes(store: Base) -> Queries[list[tuple[Kind, UrgentLane]]]:

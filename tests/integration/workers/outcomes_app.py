@@ -88,7 +88,7 @@ def sets_its_own_delay(ctx: Context) -> int:
 
 
 @app.handler(limit=Limit("turns", key="tenant", each=Each(running=1)))
-async def takes_turns() -> None:
+async def forbids_overlap() -> None:
     """Waits until it is cancelled. Each tenant has one run at a time."""
     await asyncio.sleep(600)
 

@@ -194,8 +194,8 @@ def test_every_end_of_a_run_leaves_its_row_and_no_message(outcomes, management, 
         ("cancelled while it is held", "holds up one", {}),
         ("expires while it is held", "holds up the other", {"expires": 12}),
     ):
-        outcomes.submit(first, "takes_turns", tenant=first[-3:])
-        outcomes.submit(name, "takes_turns", tenant=first[-3:], **more)
+        outcomes.submit(first, "forbids_overlap", tenant=first[-3:])
+        outcomes.submit(name, "forbids_overlap", tenant=first[-3:], **more)
     outcomes.until("one to be held", lambda: outcomes.state("cancelled while it is held") == "held")
 
     waiting = ("waits", "waits_in_a_thread", "waits_in_a_process", "cancelled, then its worker drains")

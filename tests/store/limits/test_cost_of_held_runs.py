@@ -8,7 +8,7 @@ from rota.sched.store.common.limits.next_starts import Bookmarks, look
 from rota.sched.store.transaction import Query, transaction
 
 HOLD = """
-insert into rota.run (job_id, scheduled_for, part, state, dispatch, queue, handler, args, due_at, claimed_at, waits_for, limits)
+insert into rota.run (job_id, scheduled_for, part, state, dispatch, queue, handler, args, due_at, claimed_at, waits_for, limit_group)
 select gen_random_uuid(), now(), n %% 64, 'held', 0, 'mail', 'send', '{}', now(), now(), 'limit', replace(%s, 'N', n::text)
 from generate_series(%s::int, %s::int) n
 """
@@ -23,7 +23,7 @@ where relnamespace = 'rota'::regnamespace and (relname like 'run%%' or relname l
 
 @transaction(use_indexes=True)
 def _rows_of_a_look(store):
-    now = yield from store.lock_turns()
+    now = yield from store.lock_limits()
     ((before,),) = yield Query(READ, [])
     turns = yield from look(store, Bookmarks(), {"mail"}, now, 500)
     ((after,),) = yield Query(READ, [])
@@ -65,7 +65,7 @@ def test_a_look_reads_few_groups_while_its_limit_has_room_for_few(cluster, monke
 
     @transaction(use_indexes=True)
     def one_look():
-        return (yield from look(cluster.store, marks, {"mail"}, (yield from cluster.store.lock_turns()), 500))
+        return (yield from look(cluster.store, marks, {"mail"}, (yield from cluster.store.lock_limits()), 500))
 
     assert [sum(cluster.run(one_look()).take.values()) for _ in range(2)] == [1, 1]
     assert read == [100, 12]

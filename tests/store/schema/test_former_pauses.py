@@ -73,6 +73,6 @@ def test_postgres_moves_its_pauses(empty_store_url):
                 tuple(rfc3339(each) if isinstance(each, datetime) else each for each in row) for row in rows
             } == MOVED
             assert dict(connection.exec_driver_sql("select name, gauge_state from rota.limits").all()) == RESTS
-            held = connection.exec_driver_sql("select waits_for, limits from rota.run where state = 'held'")
+            held = connection.exec_driver_sql("select waits_for, limit_group from rota.run where state = 'held'")
             assert held.all() == [("pause", GATES)]
         engine.dispose()

@@ -12,7 +12,7 @@ from rota.sched.store.postgres import migrate
 CLAIM, BEGIN, WAKE = (f"2026-01-01T0{hour}:00:00.000000Z" for hour in (1, 2, 3))
 FOREVER, BEHIND, HELD = (f"9999-12-{day}T00:00:00.000000Z" for day in ("01", "29", "31"))
 OLD = "state, dispatch, due_at, claimed_at, retry_at, ready_at"
-NEW = f"{OLD}, waits_for, given_turn_at"
+NEW = f"{OLD}, waits_for, promoted_at"
 
 
 def runs(held):

@@ -46,7 +46,7 @@ select id, date_trunc('hour', now()), get_byte(uuid_send(id), 15) & 63,
 from (select gen_random_uuid() as id, n, n %% 2 = 1 as running from generate_series(1, %s) n) x
 """
 HOLD = """
-insert into rota.run (job_id, scheduled_for, part, state, dispatch, queue, handler, args, due_at, claimed_at, waits_for, limits)
+insert into rota.run (job_id, scheduled_for, part, state, dispatch, queue, handler, args, due_at, claimed_at, waits_for, limit_group)
 select gen_random_uuid(), now(), n %% 64, 'held', 0, 'mail', 'send', '{}', now() + n * interval '1 ms', now(), 'limit', %s
 from generate_series(%s::int, %s::int) n
 """
@@ -362,7 +362,7 @@ def test_statistics_without_held_runs_do_not_slow_down_their_start(cluster, left
         admission.AHEAD: {"limits": groups[0], "due_at": "infinity", "most": 2, "priority": 0},
         admission.ADMIT: take,
         admission.PROBE: take,
-        admission.IN_TURN: take,
+        admission.BEGUN_FIRST: take,
         limits.OUTDATED: take,
     }
     for sql, params in statements.items():
@@ -487,7 +487,7 @@ def _alone(sql: str, params: Any = None) -> Any:
 
 
 def test_sweeps_and_status_skip_dead_rows_that_an_old_snapshot_keeps(cluster, store_url):
-    """While the snapshot is open, deleted rows cannot be vacuumed. Without ALIVE (sched/store/postgres/fragments/conditions.py), or if TURN
+    """While the snapshot is open, deleted rows cannot be vacuumed. Without ALIVE (sched/store/postgres/fragments/conditions.py), or if TAKE_DUTY
     (sweep.py) did not move its low watermark, these statements would read them all.
     """
     scheduler, worker = cluster.join(), cluster.join("worker")
@@ -540,7 +540,7 @@ def test_sweeps_and_status_skip_dead_rows_that_an_old_snapshot_keeps(cluster, st
 
 @pytest.mark.tier("core")
 def test_the_low_watermark_stays_below_claims_that_commit_late(cluster, store_url):
-    """Its runs are dated from its start. Without `5 min` in TURN (sched/store/postgres/upkeep/sweep.py) sweeps and status miss them."""
+    """Its runs are dated from its start. Without `5 min` in TAKE_DUTY (sched/store/postgres/upkeep/sweep.py) sweeps and status miss them."""
     scheduler = cluster.join()
     with psycopg.connect(store_url) as late:
         params = {"scheduler": scheduler, "worker": None, "n": 2, "ago": "4 min"}

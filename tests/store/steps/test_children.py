@@ -1097,7 +1097,7 @@ def test_a_run_without_stored_turns_leaves_its_path_only_if_it_is_still_wanted(s
     job = shop.submit(flow)
     settle(shop)
     table = "rota.step" if shop.place.url.startswith("postgres") else "rota_step"
-    shop.place.sql(f"update {table} set turn = null, after_turn = null, number = number + 1")
+    shop.place.sql(f"update {table} set outcome_number = null, after_outcome = null, number = number + 1")
     assert (settle(shop, 61), shop.calls) == (["dead"], ["invoice"])
     assert "has called step 'invoice' before" in death(shop, job)
     shop.client.redrive(job, still_wanted=True)

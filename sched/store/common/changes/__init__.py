@@ -30,7 +30,7 @@ __all__ = ["LockedJob", "Paused", "StoredJob", "carry_out", "discard_if_blocking
 def carry_out(store: Store, target: str, change: Change[Any]) -> Queries[Any]:
     """Applies a change to the job, run or queue `target`."""
     if isinstance(change, Pause | Resume) and change.queue:
-        yield from store.lock_turns()
+        yield from store.lock_limits()
         if not (yield from store.lock_pause(check_name(target, "queue"), queue=True)):
             raise (yield from store.no_such_queue(target))
         seconds = None if isinstance(change, Pause) else 0

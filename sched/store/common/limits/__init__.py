@@ -3,7 +3,7 @@
 - A run's *key* in a limit is the value, such as a customer's id, by which the limit counts runs separately.
 - A *gate* is one of a run's limits, together with its key. If the runs of a job must not overlap, that job is a further
   gate, which lets one run pass at a time.
-- A run's *gates* are a JSON text of its queue and each gate, in the column `limits`.
+- A run's *gates* are a JSON text of its queue and each gate, in the column `limit_group`.
 - Held runs with equal gates form a *group*.
 - A *slot* is a limit's room for one run. A published or running run takes one in each of its limits.
 """
@@ -28,11 +28,11 @@ def change_limits(
     if change is None:
         return (yield from limits_in_use(store))
     if isinstance(change, EnforceLimits):
-        yield from store.lock_turns()
+        yield from store.lock_limits()
         yield from store.withdraw(None)
         yield from next_portion(store)
     else:
-        now = yield from store.lock_turns()
+        now = yield from store.lock_limits()
         known = yield from store.named_limits([change.name])
         try:
             old, new = known.get(change.name), changed(known, change, now)

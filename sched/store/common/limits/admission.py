@@ -71,8 +71,8 @@ def _costs(
 
 def slots_with_costs(store: Store, limits: Mapping[str, StoredLimit], slots: Sequence[Slot]) -> Queries[list[Slot]]:
     """Adds its `cost` to each slot whose runs wait for a worker."""
-    costs = yield from _costs(store, limits, (slot.limits for slot in slots if not slot.running), None)
-    return [slot._replace(cost=sum(costs[slot.limits])) if slot.limits in costs else slot for slot in slots]
+    costs = yield from _costs(store, limits, (slot.limit_group for slot in slots if not slot.running), None)
+    return [slot._replace(cost=sum(costs[slot.limit_group])) if slot.limit_group in costs else slot for slot in slots]
 
 
 def groups_with_costs(
@@ -81,11 +81,11 @@ def groups_with_costs(
     """Adds `costs` to the groups that have some, and counts only the runs whose costs it has read."""
     costs = {}
     for priority in {group.priority for group in groups}:
-        gates = (group.limits for group in groups if group.priority == priority)
+        gates = (group.limit_group for group in groups if group.priority == priority)
         costs[priority] = yield from _costs(store, limits, gates, _COSTS, priority)
     return [
         group
-        if (own := costs[group.priority].get(group.limits)) is None
+        if (own := costs[group.priority].get(group.limit_group)) is None
         else group._replace(held=min(group.held, len(own)), costs=(*own,))
         for group in groups
     ]
@@ -106,7 +106,7 @@ def may_start(store: Store, groups: Sequence[HeldGroup]) -> Queries[list[HeldGro
     jobs = sorted({job for group in groups for job in group.jobs})
     free = (yield from store.free_jobs(jobs)) if jobs else set()
     free -= {*(yield from _unfinished_before(store, free.intersection(jobs), drops=True))}
-    begun = [group._replace(begun=True) for group in groups if group.limits in free]
+    begun = [group._replace(begun=True) for group in groups if group.limit_group in free]
     return begun + [group for group in groups if free.issuperset(group.jobs)]
 
 

@@ -28,7 +28,7 @@ def announce_handlers(
 
     `write` stores the handlers. Raises Refused if a worker that serves `queues` would mix up its jobs with another app's.
     """
-    yield from store.lock_turns()
+    yield from store.lock_limits()
     rows = yield from store.announced(None)
     fleet, before = (yield from _fleet(store, rows)), {(row.app, row.name): row for row in rows}
     if nodes is not None:
@@ -52,7 +52,7 @@ def settle_limits(store: Store, former: Collection[str] = (), *, left: bool = Fa
     left: a worker has just stopped. A recent announcement without a worker's id normally counts, because its worker may
     still be starting. Now it does not, because it may have come from the worker that has stopped.
     """
-    yield from store.lock_turns()
+    yield from store.lock_limits()
     rows, limits = yield from _changes(store, former, left=left)
     for row in rows:
         yield from store.write_declarations_of(row)
@@ -68,7 +68,7 @@ def catch_up(store: Store) -> Queries[bool]:
     """
     if (yield from store.renewal()) is None:
         return False
-    yield from store.lock_turns()
+    yield from store.lock_limits()
     progress = yield from store.renewal()
     if progress is None:
         return False

@@ -51,9 +51,9 @@ def _is_tick(store: Store, run: Row) -> Queries[bool]:
 
     They may not show it for the only run of an ended schedule. That run is treated like a one-off job.
     """
-    takes_turns = any(gate[0] == JOB + run["job_id"] for gate in (run["limits"] or [])[1:])
+    forbids_overlap = any(gate[0] == JOB + run["job_id"] for gate in (run["limits"] or [])[1:])
     marked = any(stored_field(run["policy"], name) for name in ("app", "expect"))
-    if takes_turns or marked or run["catchup"] or run["missed"]:
+    if forbids_overlap or marked or run["catchup"] or run["missed"]:
         return True
     kinds: tuple[RowKind, ...] = ("job", "run", "dead", "history")
     found = 0

@@ -6,7 +6,7 @@ from datetime import datetime
 
 from rota.sched.model.limits.hours import calendars_of, check_that_it_opens
 lazy from rota.sched.model.limits import StoredLimit
-lazy from rota.sched.store.common.calendars import held_calendar, read_calendars
+lazy from rota.sched.store.common.calendars import locked_calendar, read_calendars
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Queries
 
@@ -22,5 +22,5 @@ def check_hours(store: Store, limit: StoredLimit, now: datetime) -> Queries[None
     """Checks the hours that a user sets. Nobody can delete their calendars until the transaction ends."""
     calendars = {}
     for name in sorted(calendars_of(limit)):
-        calendars[name] = yield from held_calendar(store, name)
+        calendars[name] = yield from locked_calendar(store, name)
     check_that_it_opens(replace(limit, calendars=calendars), now)

@@ -26,7 +26,7 @@ from typing import NamedTuple
 from rota.sched.base.chance import CHANCE, Chance
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.limits import JOB, StoredLimit
-from rota.sched.model.limits.admission import AGAIN, LineName, Starts, Turns, Window, plan
+from rota.sched.model.limits.admission import AGAIN, Admission, LineName, Starts, Window, plan
 from rota.sched.model.limits.gauge import measure
 from rota.sched.model.limits.groups import TENANT, HeldGroup, Slot, gates_in, place_of, queue_in, shared_in
 from rota.sched.model.limits.hours import Openings
@@ -159,7 +159,9 @@ def _after(store: Store, sections: Iterable[_Section], place: str, most: int) ->
     return sorted(set(found), key=lambda gates: (place_of(gates) <= place, place_of(gates), gates))[:most]
 
 
-def _latest_turn(limits: Mapping[str, StoredLimit], states: Mapping[str, Mapping[str, object]], line: LineName) -> str:
+def _latest_in_rotation(
+    limits: Mapping[str, StoredLimit], states: Mapping[str, Mapping[str, object]], line: LineName
+) -> str:
     state = states.get(line.limit) or (limits[line.limit].state if line.limit in limits else {})
     place = state.get(line.place)
     return str(place[0]) if isinstance(place, list) else ""
@@ -167,7 +169,7 @@ def _latest_turn(limits: Mapping[str, StoredLimit], states: Mapping[str, Mapping
 
 def look(  # noqa: PLR0913 - each is an input of the decision
     store: Store, marks: Bookmarks, queues: Collection[str], now: datetime, most: int, *, dry: bool = False
-) -> Queries[Turns]:
+) -> Queries[Admission]:
     """Decides which held runs start now, at most `most`. Of other queues than `queues`, only urgent runs start.
 
     dry: the caller starts no runs. If some could start, the next look finds them again.
@@ -179,7 +181,7 @@ def look(  # noqa: PLR0913 - each is an input of the decision
     sections = [section for section in sections if queue_in(section.known[0]) in queues]
     if not (sections or urgent):
         marks.urgent = after
-        return Turns({}, {}, AGAIN)
+        return Admission({}, {}, AGAIN)
     limits = yield from limits_of(store, [*(section.known[0] for section in sections), *urgent])
     slots = yield from _slots(store, marks.queues, sections, limits, now, dry=dry)
     slots = yield from slots_with_costs(store, limits, slots)
@@ -208,12 +210,12 @@ def look(  # noqa: PLR0913 - each is an input of the decision
     groups: dict[tuple[str, int], HeldGroup] = {}
     for some, count in (([*full, *in_windows], max(weights, default=1) + 1), ([*short, *spares], most)):
         read = (yield from store.held_in(some, count)) if some else ()
-        groups |= {(group.limits, group.priority): group for group in read}
+        groups |= {(group.limit_group, group.priority): group for group in read}
     waiting = [groups.pop(key) for key in [*groups] if key[0] in full]
     ready = yield from may_start(store, (yield from _within_caps(store, groups.values(), queues)))
     free: defaultdict[str, list[HeldGroup]] = defaultdict(list)
     for group in (yield from groups_with_costs(store, limits, ready)):
-        free[group.limits].append(group)
+        free[group.limit_group].append(group)
 
     def among(gates: Iterable[str]) -> list[HeldGroup]:
         return [group for each in gates for group in free[each]]
@@ -246,7 +248,7 @@ def _read_lines(
     short: list[str] = []
     long: dict[LineName, _Part] = {}
     for name, line in lines.items():
-        turn = _latest_turn(limits, {}, name)
+        turn = _latest_in_rotation(limits, {}, name)
         since, place = marks.scans.get(name, ("", ""))
         place = place if since == turn else turn
         size = marks.sizes.get(name, marks.window)
@@ -285,7 +287,7 @@ def free_room(store: Store, names: Collection[str], now: datetime) -> Queries[di
     """The number of runs that each of these limits lets start at once, without being held first.
 
     Leaves out the limits that a held run waits for, so that new runs do not overtake it. The caller must hold the lock
-    that guards all starts of held runs (`lock_turns`).
+    that guards all starts of held runs (`lock_limits`).
     """
     heads = [section.known[0] for section in (yield from _sections(store))]
     awaited = {name for head in heads for name, _ in gates_in(head)}
@@ -311,16 +313,16 @@ def _slots(  # noqa: PLR0913 - a part of a look
     which frees their slots.
     """
     slots, heads = (yield from store.occupied()), [section.known[0] for section in sections]
-    if len({*map(queue_in, heads), *(queue_in(slot.limits) for slot in slots)}) < 2 and not known.yielding:
+    if len({*map(queue_in, heads), *(queue_in(slot.limit_group) for slot in slots)}) < 2 and not known.yielding:
         return slots
     yield from known.refresh(store, now)
     held = [gates for section in sections for gates in section.known] if known.unserved else []
     limits = yield from limits_of(store, held, limits)  # later groups can have other tenants than the first
     idle = known.in_the_way(slots, held, limits, now)
-    known.yielding.update(queue_in(slot.limits) for slot in idle)
+    known.yielding.update(queue_in(slot.limit_group) for slot in idle)
     if not idle or dry:
         return [slot for slot in slots if slot not in idle]
-    yield from store.withdraw_groups(gates_in(idle[0].limits)[0][0], [slot.limits for slot in idle])
+    yield from store.withdraw_groups(gates_in(idle[0].limit_group)[0][0], [slot.limit_group for slot in idle])
     return (yield from store.occupied())  # a worker may just have begun one
 
 
@@ -333,14 +335,18 @@ class _Part(NamedTuple):
 
 
 def _move_on(
-    marks: Bookmarks, long: Mapping[LineName, _Part], limits: Mapping[str, StoredLimit], turns: Turns, closed: set[str]
-) -> Turns:
+    marks: Bookmarks,
+    long: Mapping[LineName, _Part],
+    limits: Mapping[str, StoredLimit],
+    turns: Admission,
+    closed: set[str],
+) -> Admission:
     """Records where the scan of each long line continues. Shortens the wait while a line has room and unread keys."""
-    taken = [group.limits for group in turns.take]
+    taken = [group.limit_group for group in turns.take]
     soonest = turns.soonest
     for name, part in long.items():
         end = place_of(part.gates[-1])
-        marks.scans[name] = _latest_turn(limits, turns.states, name), turns.stops.get(name, end) or part.place
+        marks.scans[name] = _latest_in_rotation(limits, turns.states, name), turns.stops.get(name, end) or part.place
         served = len(set(part.gates).intersection(taken))
         size = marks.enough + 2 * served if name in turns.stops else max(marks.window, 2 * served)
         marks.sizes[name] = min(size, WIDER * marks.window)
@@ -352,6 +358,6 @@ def _move_on(
     return _by(turns, soonest)
 
 
-def _by(turns: Turns, soonest: float) -> Turns:
+def _by(turns: Admission, soonest: float) -> Admission:
     """Plans the next look in these seconds at the latest."""
     return turns._replace(wait=min(turns.wait, soonest), soonest=soonest) if soonest < turns.soonest else turns

@@ -32,7 +32,7 @@ _COLUMNS = ", ".join(PauseChange._fields)
 
 
 def record(store: Store, change: PauseLimit, now: datetime) -> Queries[None]:
-    """Call this after `lock_turns`."""
+    """Call this after `lock_limits`."""
     table, (kind, _, name) = f"{store.prefix}pause_change", change.name.partition(":")
     did = "resumed" if change.seconds == 0 else "paused"
     row = PauseChange(change.name, did, change.by, rfc3339(now), change.reason or None)._asdict()

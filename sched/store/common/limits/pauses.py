@@ -37,7 +37,7 @@ def carry_out_limit(store: Store, change: LimitChange | None) -> Queries[list[Ro
 
 def change_circuit(store: Store, change: PauseLimit | ReportOutcomes) -> Queries[None]:
     """Applies a worker's report of outcomes to a circuit breaker, or pauses or resumes one key of a limit."""
-    now, name, key = (yield from store.lock_turns()), change.name, change.key
+    now, name, key = (yield from store.lock_limits()), change.name, change.key
     row_name = name if key is None else key_row(name, key)
     known = yield from store.named_limits({name, row_name})
     if name not in known and isinstance(change, ReportOutcomes):
@@ -51,7 +51,7 @@ def change_circuit(store: Store, change: PauseLimit | ReportOutcomes) -> Queries
     slots = [
         slot
         for slot in (yield from store.occupied())
-        if any(gate[0] == name and key in {None, gate[1]} for gate in gates_in(slot.limits))
+        if any(gate[0] == name and key in {None, gate[1]} for gate in gates_in(slot.limit_group))
     ]
     circuit = circuit_of(limit, key, dict(old.state), now)
     change.carry_out(circuit, sum(slot.number for slot in slots))
@@ -66,7 +66,7 @@ def change_circuit(store: Store, change: PauseLimit | ReportOutcomes) -> Queries
     if circuit.paused and circuit.state["until"] != old.state.get("until", ""):
         if key is None:
             yield from store.withdraw(name)
-        elif published := [slot.limits for slot in slots if not slot.running]:
+        elif published := [slot.limit_group for slot in slots if not slot.running]:
             yield from store.withdraw_groups(name, published)
 
 
@@ -98,7 +98,7 @@ def _key_rows(store: Store, name: str) -> Queries[list[StoredLimit]]:
 def forget_pause_of_all(store: Store) -> Queries[None]:
     """Deletes the limit ALL_QUEUES once its pause has run out, so that runs no longer have to pass it."""
     if (yield from store.named_limits([ALL_QUEUES])):
-        now = yield from store.lock_turns()
+        now = yield from store.lock_limits()
         limit = (yield from store.named_limits([ALL_QUEUES])).get(ALL_QUEUES)
         if limit and not circuit_of(limit, None, dict(limit.state), now).paused:
             yield from store_limits(store, {ALL_QUEUES: limit}, {ALL_QUEUES: StoredLimit(ALL_QUEUES)})
@@ -110,7 +110,7 @@ def pause_limit(store: Store, change: PauseLimit) -> Queries[PauseResult]:
     The pause of a queue is the pause of its limit `queue:NAME`. If that pause has no end, the queue's flag `paused` is set, too.
     Schedulers then leave the queue's jobs unclaimed.
     """
-    now, name = (yield from store.lock_turns()), change.name
+    now, name = (yield from store.lock_limits()), change.name
     limit = (yield from store.named_limits([name])).get(name, StoredLimit(name))
     queue = name.removeprefix("queue:")
     found = (yield from store.lock_pause(queue, queue=True)) if name not in {queue, ALL_QUEUES} else None

@@ -71,7 +71,7 @@ def request_pass(store: Store) -> Queries[None]:
 def next_portion(store: Store) -> Queries[bool]:
     """Does the next batch of the pass, if there is one.
 
-    Returns whether runs are left. The caller must have called `lock_turns`.
+    Returns whether runs are left. The caller must have called `lock_limits`.
     """
     progress = yield from store.renewal()
     if progress is None:
@@ -96,11 +96,11 @@ def without_outdated(store: Store, groups: Sequence[HeldGroup]) -> Queries[list[
     outdated = yield from store.outdated({group: group.held for group in checked})
     oldest: dict[tuple[str, ...], str] = {}
     for group in sorted(checked, key=lambda group: group.since, reverse=True):
-        if group.limits in outdated:
-            oldest |= dict.fromkeys(gates_in(group.limits), group.since)
+        if group.limit_group in outdated:
+            oldest |= dict.fromkeys(gates_in(group.limit_group), group.since)
     return [
         group
         for group in checked
-        if group.limits not in outdated
-        and all(group.since <= oldest.get(gate, group.since) for gate in gates_in(group.limits))
+        if group.limit_group not in outdated
+        and all(group.since <= oldest.get(gate, group.since) for gate in gates_in(group.limit_group))
     ]

@@ -50,7 +50,7 @@ class SharedQueues:
     ) -> list[Slot]:
         """The slots that queues without workers occupy, in limits that runs of other queues wait for.
 
-        `held` has the column `limits` (queue, limits and keys, as JSON text) of the runs that wait for a slot.
+        `held` has the column `limit_group` (queue, limits and keys, as JSON text) of the runs that wait for a slot.
         """
         wanted = {
             name
@@ -58,6 +58,8 @@ class SharedQueues:
             for name, key in gates_in(gates)
             if queue_in(gates) not in self.unserved and name in limits and limits[name].counts_running(key)
         }
-        idle = (slot for slot in slots if not slot.running and queue_in(slot.limits) in self.unserved)
+        idle = (slot for slot in slots if not slot.running and queue_in(slot.limit_group) in self.unserved)
         old = rfc3339(now - PATIENCE)
-        return [slot for slot in idle if slot.newest < old and any(name in wanted for name, _ in gates_in(slot.limits))]
+        return [
+            slot for slot in idle if slot.newest < old and any(name in wanted for name, _ in gates_in(slot.limit_group))
+        ]

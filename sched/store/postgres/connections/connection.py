@@ -32,7 +32,7 @@ from rota.sched.store.postgres.connections.session import Session
 from rota.sched.store.postgres.connections.waits import AsyncConnection, Connection
 from rota.sched.store.postgres.create_history_days import make_days
 from rota.sched.store.protocol import PATIENCE
-from rota.sched.store.timed_lock import Turns
+from rota.sched.store.timed_lock import TimedLock
 from rota.sched.store.transaction import Queries, SyncOrAsync, Transaction, run_awaited, run_now
 from rota.sched.watchdog import ANSWER_SECONDS
 lazy from psycopg.pq.abc import PGresult
@@ -214,16 +214,16 @@ class AsyncPostgresConnection(_Base):
 
     def __init__(self, hosts: Hosts, purpose: str, seconds: float = PATIENCE) -> None:
         super().__init__(hosts, purpose, seconds, AsyncConnection)
-        self._turns = Turns()
+        self._lock = TimedLock()
 
     async def run[T](self, txn: Transaction[T]) -> T:
         deadline = min(txn.deadline, time.monotonic() + self._seconds)
-        if not await self._turns.take(self._seconds):
+        if not await self._lock.take(self._seconds):
             raise translate(TimeoutError())
         try:
             return await run_awaited(self._transact(txn, deadline))
         finally:
-            self._turns.release()
+            self._lock.release()
 
     async def driver_connection(self) -> AsyncConnection:
         """The connection, opened if necessary."""

@@ -63,7 +63,7 @@ def tenant_limit(run: str) -> str:
 def gates(run: str, job_id: str, alone: str, *, batch: bool = False) -> str:
     """SQL for the *gates* of a run: a JSON text of its queue, and of each of its limits with its key.
 
-    The column `limits` stores this text, which is null without limits. It mirrors
+    The column `limit_group` stores this text, which is null without limits. It mirrors
     `rota.sched.model.limits.gates.gates`.
 
     alone: SQL for whether the runs of its job must not overlap.
@@ -95,13 +95,13 @@ ALONE = "coalesce(j.schedule ->> 'overlap', 'allow') <> 'allow'"
 def alone(run: str) -> str:
     """SQL that is true if a run must not overlap others of its job. The row `run` has the job's id in its column `id`.
 
-    Once a schedule has ended, its overlap policy is gone, and only the column `limits` of its runs records that rule. A
+    Once a schedule has ended, its overlap policy is gone, and only the column `limit_group` of its runs records that rule. A
     dead run keeps the column for that reason.
     """
     return f"""coalesce((select {ALONE} from rota.job j where j.id = {run}.id), exists (
-      select from rota.run o where o.job_id >= {run}.id and o.job_id <= {run}.id and strpos(o.limits, '["{JOB}' || o.job_id) > 0))"""
+      select from rota.run o where o.job_id >= {run}.id and o.job_id <= {run}.id and strpos(o.limit_group, '["{JOB}' || o.job_id) > 0))"""
 
 
-def only_alone(limits: str) -> str:
+def only_alone(limit_group: str) -> str:
     """SQL that is true for runs that have no limits except that they must not overlap others of their job."""
-    return f"coalesce({limits}::jsonb #>> '{{1,0}}' like '{JOB}%%', true)"
+    return f"coalesce({limit_group}::jsonb #>> '{{1,0}}' like '{JOB}%%', true)"

@@ -36,8 +36,8 @@ lazy from rota.sched.store.postgres.base import Base
 # Counts the slots in use. `ready_at` is the time at which a scheduler is to publish a run. A run that has one takes no
 # slot, and neither does a run that has a `waits_for`.
 SLOTS = f"""
-select limits, state = 'running', count(*)::int, {tick("max(claimed_at)")} from rota.run
-where limits is not null and waits_for is null and ready_at is null and {state_that(takes_slot)}
+select limit_group, state = 'running', count(*)::int, {tick("max(claimed_at)")} from rota.run
+where limit_group is not null and waits_for is null and ready_at is null and {state_that(takes_slot)}
 group by 1, 2
 """
 
@@ -45,11 +45,11 @@ _PRIORITY = any_priority("r")
 
 # Counts the runs of each priority, up to the highest that these gates have.
 _COUNTED = f"""
-select g.limits, x.held, {tick("x.since")}, p.priority from g cross join lateral generate_series(0, (
-  select {_PRIORITY} from rota.run r where r.{HELD} and r.limits = g.limits order by 1 desc limit 1)) p(priority)
+select g.limit_group, x.held, {tick("x.since")}, p.priority from g cross join lateral generate_series(0, (
+  select {_PRIORITY} from rota.run r where r.{HELD} and r.limit_group = g.limit_group order by 1 desc limit 1)) p(priority)
 cross join lateral (
   select count(*)::int as held, min(due_at) as since from (
-    select due_at from rota.run r where r.{HELD} and r.limits = g.limits and {_PRIORITY} = p.priority
+    select due_at from rota.run r where r.{HELD} and r.limit_group = g.limit_group and {_PRIORITY} = p.priority
     order by r.due_at limit %(most)s) r) x
 where x.held > 0
 """
@@ -60,54 +60,54 @@ def _first_group(condition: str) -> str:
 
     With `min()`, the planner was seen to read all held runs.
     """
-    return f"(select r.limits from rota.run r where r.{HELD} and {condition} order by r.limits limit 1)"
+    return f"(select r.limit_group from rota.run r where r.{HELD} and {condition} order by r.limit_group limit 1)"
 
 
 # This reads one index entry for each group, and then up to `most` of its runs.
 GROUPS = f"""
 with recursive g as (
-  select {_first_group("true")} as limits
+  select {_first_group("true")} as limit_group
   union all
-  select {_first_group("r.limits > g.limits")} from g
-  where g.limits is not null
+  select {_first_group("r.limit_group > g.limit_group")} from g
+  where g.limit_group is not null
 )
 {_COUNTED}"""
 
 PAUSED_GROUPS = f"""
-select limits, least(count(*), %(most)s)::int, {tick("min(due_at)")} from rota.run where waits_for = 'pause' group by limits
+select limit_group, least(count(*), %(most)s)::int, {tick("min(due_at)")} from rota.run where waits_for = 'pause' group by limit_group
 """
 
 # This reads one index entry for each group.
 BETWEEN = f"""
 with recursive g as (
-  select {_first_group("r.limits > %(low)s and r.limits < %(high)s")} as limits
+  select {_first_group("r.limit_group > %(low)s and r.limit_group < %(high)s")} as limit_group
   union all
-  select {_first_group("r.limits > g.limits and r.limits < %(high)s")} from g
-  where g.limits is not null
+  select {_first_group("r.limit_group > g.limit_group and r.limit_group < %(high)s")} from g
+  where g.limit_group is not null
 )
-select limits from g where limits is not null limit %(most)s
+select limit_group from g where limit_group is not null limit %(most)s
 """
 
-GROUPS_IN = f"with g(limits) as (select unnest(%(gates)s::text[])) {_COUNTED}"
+GROUPS_IN = f"with g(limit_group) as (select unnest(%(gates)s::text[])) {_COUNTED}"
 
 HELD_ARGUMENTS = f"""
-select g.limits, r.handler, {NUMBERS} from unnest(%(gates)s::text[]) g(limits) cross join lateral (
-  select handler, args, due_at from rota.run r where r.{HELD} and r.limits = g.limits and {_PRIORITY} = %(priority)s
+select g.limit_group, r.handler, {NUMBERS} from unnest(%(gates)s::text[]) g(limit_group) cross join lateral (
+  select handler, args, due_at from rota.run r where r.{HELD} and r.limit_group = g.limit_group and {_PRIORITY} = %(priority)s
   order by r.due_at limit %(most)s) r
 order by r.due_at
 """
 PUBLISHED_ARGUMENTS = f"""
-select limits, handler, {NUMBERS} from rota.run r
-where limits = any(%(gates)s::text[]) and waits_for is null and ready_at is null and {IDLE}
+select limit_group, handler, {NUMBERS} from rota.run r
+where limit_group = any(%(gates)s::text[]) and waits_for is null and ready_at is null and {IDLE}
 """
 
 WITHDRAW_GROUPS = f"""
 with x as materialized (
   select job_id as id, scheduled_for as tick from rota.run
-  where limits = any(%(gates)s::text[]) and waits_for is null and ready_at is null and {IDLE}
+  where limit_group = any(%(gates)s::text[]) and waits_for is null and ready_at is null and {IDLE}
   order by 1, 2 for update skip locked
 )
-update rota.run r set ready_at = greatest(clock_timestamp(), r.retry_at), dispatch = null, limits = null from x where {SAME_RUN}
+update rota.run r set ready_at = greatest(clock_timestamp(), r.retry_at), dispatch = null, limit_group = null from x where {SAME_RUN}
 """
 
 # An admission never pauses a limit. But it can close a breaker, which deletes the pause that has run out.
@@ -118,7 +118,7 @@ update rota.limits l set gauge_state = x.state from jsonb_each(%(states)s) x(nam
 
 AHEAD = f"""
 select count(*) from (
-  select from rota.run r where r.{HELD} and limits = %(limits)s and {_PRIORITY} = %(priority)s and due_at < %(due_at)s limit %(most)s) x
+  select from rota.run r where r.{HELD} and limit_group = %(limit_group)s and {_PRIORITY} = %(priority)s and due_at < %(due_at)s limit %(most)s) x
 """
 
 # Locks jobs whose runs must not overlap, before one of their held runs starts. Returns the jobs that it could lock, and
@@ -133,7 +133,7 @@ select x.id::text from unnest(%(ids)s::uuid[]) x(id)
 where x.id in (select id from locked) or not exists (select from rota.job j where j.id = x.id)
 """
 BUSY_JOBS = f"""
-select job_id::text, case when {HELD} then limits end from rota.run
+select job_id::text, case when {HELD} then limit_group end from rota.run
 where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or begun_at is not null or state = 'waiting' and ready_at is null and waits_for is null)
 """
 
@@ -152,28 +152,28 @@ def _admit(order: str, which: str = f"{_PRIORITY} = g.priority") -> str:
 with {LIVE_NODE},
 next as materialized (
   select r.*, j.paused or {IS_NOTED} as paused,
-    coalesce(j.alone, strpos(r.limits, '["{JOB}' || r.id) > 0) as alone
-  from me cross join unnest(%(groups)s::text[], %(numbers)s::int[], %(priorities)s::int[]) g(limits, n, priority) cross join lateral (
-    select ctid as place, job_id, job_id as id, scheduled_for, queue, handler, tenant, args, predecessor, limits from rota.run r
-    where r.{HELD} and r.limits = g.limits and {which} and {FREE}
+    coalesce(j.alone, strpos(r.limit_group, '["{JOB}' || r.id) > 0) as alone
+  from me cross join unnest(%(groups)s::text[], %(numbers)s::int[], %(priorities)s::int[]) g(limit_group, n, priority) cross join lateral (
+    select ctid as place, job_id, job_id as id, scheduled_for, queue, handler, tenant, args, predecessor, limit_group from rota.run r
+    where r.{HELD} and r.limit_group = g.limit_group and {which} and {FREE}
     order by {order} limit g.n) r
   left join lateral (select j.paused, {ALONE} as alone from rota.job j where j.id = r.id offset 0) j on true
 ),
 {kinds("next")},
 turn as materialized (
-  select place, paused, limits, coalesce({gates("next", "id", "alone", batch=True)} = limits collate "C", false) as starts from next
+  select place, paused, limit_group, coalesce({gates("next", "id", "alone", batch=True)} = limit_group collate "C", false) as starts from next
 )
 update rota.run r set state = 'waiting', waits_for = null, dispatch = case when x.starts then nextval('rota.number') end,
-  given_turn_at = null, scheduler = %(node)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,
-  ready_at = case when not x.starts then clock_timestamp() end, limits = case when x.starts then r.limits end,
-  paced = x.limits = any(%(paced)s::text[])
+  promoted_at = null, scheduler = %(node)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,
+  ready_at = case when not x.starts then clock_timestamp() end, limit_group = case when x.starts then r.limit_group end,
+  paced = x.limit_group = any(%(paced)s::text[])
 from turn x where r.ctid = x.place and {FREE}
-returning x.limits, dispatch, job_id::text, {tick("scheduled_for")}, queue, left(handler, 100), left(tenant, 100), x.paused
+returning x.limit_group, dispatch, job_id::text, {tick("scheduled_for")}, queue, left(handler, 100), left(tenant, 100), x.paused
 """
 
 
 ADMIT, PROBE = _admit("r.due_at"), _admit("r.begun_at nulls first, r.due_at")
-IN_TURN = _admit("r.begun_at is null, r.due_at", "true")
+BEGUN_FIRST = _admit("r.begun_at is null, r.due_at", "true")
 """For runs that must not overlap. One that has begun goes on first, although a sleep has made it due later."""
 
 
@@ -181,8 +181,8 @@ def occupied() -> Queries[list[Slot]]:
     return [Slot(*row) for row in (yield Query(SLOTS))]
 
 
-def _group(limits: str, held: int, since: str, level: int) -> HeldGroup:
-    return HeldGroup(limits, held, since, priority=level)
+def _group(limit_group: str, held: int, since: str, level: int) -> HeldGroup:
+    return HeldGroup(limit_group, held, since, priority=level)
 
 
 def held_groups(most: int) -> Queries[list[HeldGroup]]:
@@ -207,8 +207,8 @@ def withdraw_groups(name: str, gates: Sequence[str]) -> Queries[None]:  # noqa: 
     yield Query(WITHDRAW_GROUPS, {"gates": list(gates)})
 
 
-def ahead(limits: str, due_at: str, most: int, priority: int) -> Queries[int]:
-    return first_value(AHEAD, {"limits": limits, "due_at": due_at, "most": most, "priority": priority})
+def ahead(limit_group: str, due_at: str, most: int, priority: int) -> Queries[int]:
+    return first_value(AHEAD, {"limit_group": limit_group, "due_at": due_at, "most": most, "priority": priority})
 
 
 def free_jobs(ids: Sequence[str]) -> Queries[set[str]]:
@@ -223,8 +223,8 @@ def admit(  # noqa: PLR0913, PLR0917 - as `LaneStore` declares it
 ) -> Queries[Admitted]:
     turns = yield from look(store, bookmarks, queues, now, most)
     rows = []
-    ways = {group: IN_TURN if group.begun else PROBE if group in turns.probes else ADMIT for group in turns.take}
-    for statement in (ADMIT, PROBE, IN_TURN):
+    ways = {group: BEGUN_FIRST if group.begun else PROBE if group in turns.probes else ADMIT for group in turns.take}
+    for statement in (ADMIT, PROBE, BEGUN_FIRST):
         if take := {group: n for group, n in turns.take.items() if ways[group] is statement}:
             params = {"node": node, "groups": quoted(each.limits for each in take), "numbers": array(take.values())}
             params["priorities"] = array(each.priority for each in take)

@@ -31,11 +31,11 @@ select job_id, part, {JOB_TO_RUN}, scheduled_for, due_at, least(due_at, claimed_
 # Pauses or resumes held runs. With `again`, a run is no longer held, and a scheduler checks its limits again once it is
 # due. `claimed_at` moves to that time, because the search for stuck runs skips old claims (ALIVE in fragments/conditions.py).
 WRITE_HELD = """
-update rota.run r set limits = x.limits, dispatch = null, given_turn_at = null,
+update rota.run r set limit_group = x.limit_group, dispatch = null, promoted_at = null,
   state = case when x.again then 'waiting' else 'held' end, waits_for = case when not x.again then 'pause' end,
   ready_at = case when x.again then greatest(clock_timestamp(), r.due_at) end,
   claimed_at = case when x.again then greatest(clock_timestamp(), r.due_at) else r.claimed_at end
-from unnest(%(tick)s::timestamptz[], %(limits)s::text[], %(again)s::boolean[]) x(tick, limits, again)
+from unnest(%(tick)s::timestamptz[], %(limit_group)s::text[], %(again)s::boolean[]) x(tick, limit_group, again)
 where r.job_id = %(id)s and r.scheduled_for = x.tick
 """
 
@@ -72,7 +72,7 @@ delete from rota.pause where kind = 'run'
 # run. The run then waits for its limits, so the next admission checks the pause again.
 # A held run needs at least one gate. A run without limits gets the gate that keeps the runs of its job from
 # overlapping, until its gates are computed again.
-_GATES = f"coalesce(r.limits::jsonb, jsonb_build_array(r.queue, jsonb_build_array('{JOB}' || r.job_id, '')))"
+_GATES = f"coalesce(r.limit_group::jsonb, jsonb_build_array(r.queue, jsonb_build_array('{JOB}' || r.job_id, '')))"
 HOLD_PAUSED = f"""
 with stopped as materialized (
   select x.id, x.tick, target from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick) cross join lateral (
@@ -86,7 +86,7 @@ noted as materialized (
   select left(target, 36)::uuid as job_id from rota.pause
   where kind = 'run' and target = any(array(select target from stopped)) for share skip locked
 )
-update rota.run r set state = 'held', ready_at = null, dispatch = null, retry_at = null, limits = {_GATES}::text,
+update rota.run r set state = 'held', ready_at = null, dispatch = null, retry_at = null, limit_group = {_GATES}::text,
   waits_for = case when x.id in (select id from locked union all select job_id from noted) then 'pause' else 'limit' end
 from stopped x where {SAME_RUN} returning r.job_id::text, {tick("r.scheduled_for")}
 """

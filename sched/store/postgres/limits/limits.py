@@ -16,7 +16,7 @@ from rota.sched.store.postgres.pauses import FIELDS, write_pauses
 from rota.sched.store.transaction import Queries, Query, first_value
 lazy from rota.sched.model.limits.admission import HeldGroup
 
-LOCK = "select clock_timestamp() from rota.duty where name = 'turns' for update"
+LOCK = "select clock_timestamp() from rota.duty where name = 'limits' for update"
 LIMITS = f"""
 select name, handlers, code, own, gauge_state,
   (select array[{FIELDS}] from rota.pause p where p.kind = 'limit' and p.target = l.name) from rota.limits l"""
@@ -37,14 +37,14 @@ with x as materialized (
   select r.job_id as id, r.scheduled_for as tick, queue, handler, tenant, args, predecessor, state = 'running' as runs from rota.run r
   where r.{ALIVE} and (r.ready_at is null or r.dispatch is not null) and (exists (
     select from rota.limits l where {covers("r")}
-      and (l.name = %(name)s or strpos(coalesce(r.limits, ''), jsonb_build_array(l.name, {key_of("r")})::text) = 0))
-    or r.limits is not null and exists (
-      select from jsonb_array_elements(r.limits::jsonb - 0) g where not starts_with(g ->> 0, '{JOB}')
+      and (l.name = %(name)s or strpos(coalesce(r.limit_group, ''), jsonb_build_array(l.name, {key_of("r")})::text) = 0))
+    or r.limit_group is not null and exists (
+      select from jsonb_array_elements(r.limit_group::jsonb - 0) g where not starts_with(g ->> 0, '{JOB}')
         and not exists (select from rota.limits l where l.name = g ->> 0 and {covers("r")})))
   order by 1, 2 for update skip locked
 )
 update rota.run r set ready_at = case when not x.runs then greatest(clock_timestamp(), r.retry_at) end,
-  dispatch = case when x.runs then r.dispatch end, limits = case when x.runs then {gates("x", "x.id", alone("x"))} end
+  dispatch = case when x.runs then r.dispatch end, limit_group = case when x.runs then {gates("x", "x.id", alone("x"))} end
 from x where {SAME_RUN}
 """
 
@@ -58,8 +58,8 @@ on conflict (only_row) do update set after_job = excluded.after_job, after_tick 
 """
 REQUEST_RENEWAL = "insert into rota.regating (again) values (true) on conflict (only_row) do update set again = true"
 
-_RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.predecessor, r.limits, r.state, r.waits_for"
-_OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limits collate "C\""""
+_RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.predecessor, r.limit_group, r.state, r.waits_for"
+_OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limit_group collate "C\""""
 
 # Renews the gates of one batch of held runs. It skips paused runs, which get their gates when they are resumed. A run
 # that is no longer held gets `claimed_at` set to now, because the search for stuck runs skips old claims (ALIVE in
@@ -79,12 +79,12 @@ locked as materialized (
     where {SAME_RUN} and r.state = 'held' and r.waits_for is distinct from 'pause' for update skip locked) r
 ),
 renewed as materialized (
-  select id, tick, {gates("x", "x.id", alone("x"))} as limits, clock_timestamp() as at from locked x order by due_at, id
+  select id, tick, {gates("x", "x.id", alone("x"))} as limit_group, clock_timestamp() as at from locked x order by due_at, id
 ),
 written as (
-  update rota.run r set limits = x.limits, state = case when x.limits is null then 'waiting' else 'held' end,
-    ready_at = case when x.limits is null then x.at end, waits_for = case when x.limits is not null then 'limit' end,
-    claimed_at = case when x.limits is null then x.at else r.claimed_at end
+  update rota.run r set limit_group = x.limit_group, state = case when x.limit_group is null then 'waiting' else 'held' end,
+    ready_at = case when x.limit_group is null then x.at end, waits_for = case when x.limit_group is not null then 'limit' end,
+    claimed_at = case when x.limit_group is null then x.at else r.claimed_at end
   from renewed x where {SAME_RUN}
 )
 select (select array[id::text, {tick("tick")}] from portion order by id, tick offset %(most)s - 1),
@@ -93,8 +93,8 @@ select (select array[id::text, {tick("tick")}] from portion order by id, tick of
 _FIRST = ("00000000-0000-0000-0000-000000000000", "-infinity")
 
 OUTDATED = f"""
-select distinct x.limits from unnest(%(groups)s::text[], %(numbers)s::int[], %(priorities)s::int[]) g(limits, n, priority) cross join lateral (
-  select {_RUN} from rota.run r where r.{HELD} and r.limits = g.limits and {any_priority("r")} = g.priority
+select distinct x.limit_group from unnest(%(groups)s::text[], %(numbers)s::int[], %(priorities)s::int[]) g(limit_group, n, priority) cross join lateral (
+  select {_RUN} from rota.run r where r.{HELD} and r.limit_group = g.limit_group and {any_priority("r")} = g.priority
   order by r.due_at limit g.n) x
 where {_OUTDATED}
 """
@@ -104,7 +104,7 @@ def clock() -> Queries[datetime]:
     return first_value("select clock_timestamp()")
 
 
-def lock_turns() -> Queries[datetime]:
+def lock_limits() -> Queries[datetime]:
     rows: list[tuple[datetime]] = yield Query(LOCK)
     return rows[0][0]
 
@@ -164,6 +164,6 @@ def renew_gates(after: Sequence[str] | None, most: int) -> Queries[Progress]:
 
 
 def outdated(take: Mapping[HeldGroup, int]) -> Queries[set[str]]:
-    groups = {"groups": [group.limits for group in take], "priorities": [group.priority for group in take]}
+    groups = {"groups": [group.limit_group for group in take], "priorities": [group.priority for group in take]}
     rows = yield Query(OUTDATED, {**groups, "numbers": list(take.values())})
     return {limits for (limits,) in rows}

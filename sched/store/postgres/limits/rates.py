@@ -85,7 +85,7 @@ def keep_starts(seconds: float) -> Queries[None]:
 
 
 def count_starts[K](store: Base, starting: Mapping[K, tuple[str, str, str | None]]) -> Queries[dict[K, float]]:
-    """Records the starts of runs against their rate limits. `starting` has each run's `limits`, handler and NUMBERS.
+    """Records the starts of runs against their rate limits. `starting` has each run's `limit_group`, handler and NUMBERS.
 
     Returns the runs that are too early or have a closed limit, with the seconds that they have to wait.
     """

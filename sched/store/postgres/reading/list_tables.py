@@ -96,7 +96,7 @@ _EXPRESSIONS = {
     "changes": "coalesce(changes, '[]')",
     "overdue": OVERDUE_JOB,
     "cancel_reason": f"coalesce(cancel_reason, {CANCELLED_FOR.format('x')})",
-    "limits": "limits::jsonb",
+    "limits": "limit_group::jsonb",
     "progress": "(select report from rota.run_progress p where p.fence = x.fence)",
     "checkpoint_order": """case when checkpoint is not null then
         (select c.json_order from rota.run_checkpoint c where c.job_id = x.job_id and c.scheduled_for = x.scheduled_for) end""",

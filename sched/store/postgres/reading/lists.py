@@ -108,11 +108,11 @@ STATUS_DUE = f"select count(*)::int from (select from {_jobs(f'{_DUE} limit %(ea
 STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each)s')} limit %(each)s) x"
 STATUS_HELD = f"""
 select q.name, n, n = %(each)s from unnest(%(queues)s::text[]) q(name), lateral (select count(*)::int as n from (
-  select from rota.run where {HELD} and limits > '["' || q.name || '"' and limits < '["' || q.name || '#' limit %(each)s) x) y
+  select from rota.run where {HELD} and limit_group > '["' || q.name || '"' and limit_group < '["' || q.name || '#' limit %(each)s) x) y
 union all select queue, count(*)::int, sum(count(*)) over () > {COUNTED}
 from (select queue from rota.run where waits_for = 'pause' limit {COUNTED + 1}) x group by queue
 """
-"""The held runs of each queue, and whether the count has stopped early. A run's `limits` is a JSON array that begins with its queue."""
+"""The held runs of each queue, and whether the count has stopped early. A run's `limit_group` is a JSON array that begins with its queue."""
 _RUN = f"state, queue, begun_at, {REACHED} as reached, coalesce(ready_at, retry_at) as at, waits_for"
 STATUS_RUNS = f"""
 select state, queue, count(*)::int, round(extract(epoch from clock_timestamp() - min(begun_at))::numeric, 3)::float8,

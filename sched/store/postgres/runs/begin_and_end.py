@@ -71,7 +71,7 @@ _BEGUN = {
     "catchup": "r.catchup",
     "missed": "r.missed",
     "blocked": """coalesce(r.errors @> '[{"type": "LoopBlocked"}]', false)""",
-    "limited": "r.limits is not null",
+    "limited": "r.limit_group is not null",
     "unknown_at": "r.errors -> -1 ->> 'unknown_at'",
     "returned": "r.errors is not null or r.backfill is not null",
     "paced": "%(counted)s",
@@ -90,7 +90,7 @@ _MAY_BEGIN = f"""{SAME_RUN} and r.dispatch = x.dispatch
     and (%(handlers)s::text[] is null or r.handler = any(%(handlers)s))
     and (num_nonnulls({columns(CHECKED_AGAIN, "r")}) = 0 or not ({IS_STOPPED} or {IS_NOTED} or {IS_PAUSED}))
     and {FREE}"""
-_PACED = "(r.paced and r.limits is not null)"
+_PACED = "(r.paced and r.limit_group is not null)"
 _SUSPECT = f"(r.losses >= {SUSPECT_LOSSES} and not %(suspects)s)"
 _LARGE = f"(not %(few)s and {is_large('r.args')})"
 
@@ -110,7 +110,7 @@ took as (
 select me.id, took.* from me left join took on true
 """
 LEFT_OUT = f"""
-select x.n, r.limits, r.handler, {_SUSPECT}, {_LARGE}, case when {_PACED} then {NUMBERS} end
+select x.n, r.limit_group, r.handler, {_SUSPECT}, {_LARGE}, case when {_PACED} then {NUMBERS} end
 from {_REFS} with ordinality x(id, tick, dispatch, n), rota.run r
 where {_MAY_BEGIN} and ({_PACED} or {_SUSPECT} or {_LARGE}) order by r.due_at
 """
@@ -145,7 +145,7 @@ with gone as (
 UNKNOWN = f"""
 with x as materialized (
   select r.job_id as id, r.scheduled_for as tick,
-    case when not {only_alone("r.limits")}
+    case when not {only_alone("r.limit_group")}
       then greatest(clock_timestamp() + make_interval(secs => %(pause)s), r.retry_at) end as again,
     r.unknown_since is not null and greatest(r.unknown_since, (select max(h.seen_at) from rota.handler h where h.name = r.handler))
       < clock_timestamp() - make_interval(secs => %(after)s) as dies
@@ -189,7 +189,7 @@ with gone as (
 ),
 past as ({to_history("gone where outcome <> 'dead'", "outcome", reason, errors=errors, result="result", result_order="result_order")}),
 died as ({to_dead("gone where outcome = 'dead'", "coalesce(reason, 'failed')", errors=errors)})
-select n, limits from gone where {DURABLE}
+select n, limit_group from gone where {DURABLE}
 """
 
 
@@ -212,7 +212,7 @@ from (
     %(seconds)s::float8[], %(redispatch)s::boolean[]) with ordinality y(id, tick, xfence, kind, error, seconds, redispatch, n)) x
 where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running'
   and not r.cancel_requested
-returning x.n, r.limits
+returning x.n, r.limit_group
 """
 
 
@@ -256,7 +256,7 @@ with gone as (
   delete from rota.run where job_id = %s and scheduled_for = %s and fence = %s and state = 'running' returning *
 ),
 past as ({to_history("gone", "'succeeded'", "null", result="%s::jsonb", result_order="%s")})
-select 1, limits from gone where {DURABLE}
+select 1, limit_group from gone where {DURABLE}
 """
 """FINISH for the single run of a `ctx.transaction()`.
 
@@ -491,13 +491,13 @@ def _refs(refs: Sequence[tuple[RunKey, int]]) -> dict[str, Any]:
 
 def _ends(ends: Sequence[End]) -> dict[str, Any]:
     keys, fences, kinds, reasons, results, errors, seconds, redispatch, *rest = zip(*ends, strict=True)
-    *_, numbers, _, turns, after_turns = rest
+    *_, numbers, _, outcome_numbers, after_outcomes = rest
     timed = {
         "seconds": seconds,
         "redispatch": redispatch,
         "numbers": numbers,
-        "turns": turns,
-        "after_turns": after_turns,
+        "outcome_numbers": outcome_numbers,
+        "after_outcomes": after_outcomes,
     }
     return {
         **_keys(keys),

@@ -157,15 +157,15 @@ gone as (
 {f"{kinds('gone')}," if limits else ""}
 live as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, {JOB_TO_RUN},
-    due_at, claimed_at, expires_at, limits, waits_for)
-  select id, scheduled_for, part, case when limits is null or room then 'waiting' else 'held' end,
-    case when limits is null or room then nextval('rota.number') end, %(node)s, {JOB_TO_RUN},
-    next_run_at, now(), {expires("next_run_at")}, limits, case when limits is not null and not room then 'limit' end
-  from (select *, {its_gates} as limits, {_HAS_ROOM if limits else "false"} as room from gone order by next_run_at, id offset 0) x
+    due_at, claimed_at, expires_at, limit_group, waits_for)
+  select id, scheduled_for, part, case when limit_group is null or room then 'waiting' else 'held' end,
+    case when limit_group is null or room then nextval('rota.number') end, %(node)s, {JOB_TO_RUN},
+    next_run_at, now(), {expires("next_run_at")}, limit_group, case when limit_group is not null and not room then 'limit' end
+  from (select *, {its_gates} as limit_group, {_HAS_ROOM if limits else "false"} as room from gone order by next_run_at, id offset 0) x
   on conflict do nothing
-  returning due_at, limits, dispatch, job_id, scheduled_for, queue, handler, tenant
+  returning due_at, limit_group, dispatch, job_id, scheduled_for, queue, handler, tenant
 )
-select now(), due_at, limits, {DISPATCH}, exists (select from due where total >= {HIGHEST_LIMIT}), {_ANY_LIMIT}
+select now(), due_at, limit_group, {DISPATCH}, exists (select from due where total >= {HIGHEST_LIMIT}), {_ANY_LIMIT}
 from me left join live on true
 """
 
@@ -185,17 +185,17 @@ ready as materialized (
 ),
 {kinds("ready")},
 turn as materialized (
-  select ready.*, {gates("ready", "id", alone("ready"), batch=True)} as limits from ready
+  select ready.*, {gates("ready", "id", alone("ready"), batch=True)} as limit_group from ready
 ),
 given as (
-  update rota.run r set state = case when x.limits is null then 'waiting' else 'held' end,
-    dispatch = case when x.limits is null then nextval('rota.number') end, scheduler = %(node)s, fence = null,
-    owner = null, retry_at = null, ready_at = null, waits_for = case when x.limits is not null then 'limit' end,
-    dispatched_at = clock_timestamp(), limits = x.limits, given_turn_at = null,
+  update rota.run r set state = case when x.limit_group is null then 'waiting' else 'held' end,
+    dispatch = case when x.limit_group is null then nextval('rota.number') end, scheduler = %(node)s, fence = null,
+    owner = null, retry_at = null, ready_at = null, waits_for = case when x.limit_group is not null then 'limit' end,
+    dispatched_at = clock_timestamp(), limit_group = x.limit_group, promoted_at = null,
     claimed_at = greatest(case when r.state = 'sleeping' then r.ready_at else r.claimed_at end, case when r.attempt = 0 then now() - interval '1 min' end)
   from turn x where {SAME_RUN} returning x.ready_at as was_ready, r.*
 )
-select now(), was_ready, limits, {DISPATCH}, false, {_ANY_LIMIT} from me left join given on true
+select now(), was_ready, limit_group, {DISPATCH}, false, {_ANY_LIMIT} from me left join given on true
 """
 
 

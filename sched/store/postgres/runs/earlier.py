@@ -9,7 +9,7 @@ from rota.sched.store.postgres.fragments.columns import tick
 from rota.sched.store.postgres.fragments.conditions import IDLE, is_urgent, urgency
 from rota.sched.store.transaction import Queries, Query, transaction
 
-_MAY_OVERTAKE = "(limits is not null or order_key is not null)"
+_MAY_OVERTAKE = "(limit_group is not null or order_key is not null)"
 REACHED = f"""case when ({is_urgent("run")}) is not true
   then least(coalesce(dispatched_at, claimed_at), case when {_MAY_OVERTAKE} then scheduled_for end) end"""
 """SQL for `Run.reached`, or null."""

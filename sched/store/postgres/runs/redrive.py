@@ -88,13 +88,13 @@ start as materialized (
 ),
 again as (
   insert into rota.run (job_id, scheduled_for, part, state, {JOB_TO_RUN}, errors,
-    lineage, due_at, claimed_at, ready_at, expires_at, catchup, missed, backfill, limits)
+    lineage, due_at, claimed_at, ready_at, expires_at, catchup, missed, backfill, limit_group)
   select k.job_id, k.scheduled_for, k.part, 'waiting', {columns(COPIED, "k", json_order=_ORDER_OF_KEYS, args="coalesce(%(args)s::jsonb, k.args || %(arg)s::jsonb, k.args)", policy="t.policy")}, k.errors,
     coalesce(k.lineage, '[]') || (
       jsonb_build_object('at', {tick("clock_timestamp()")}, 'by', %(by)s::text, 'died_at', {tick("k.died_at")},
         'reason', k.reason, 'attempts', k.attempt)
       || case when coalesce(%(args)s::jsonb, %(arg)s::jsonb) is null then '{{}}' else jsonb_build_object('args', {brief("k.args")}) end),
-    ready, ready, ready, ready + make_interval(secs => (t.policy ->> 'expires')::float8), k.catchup, k.missed, k.backfill, k.limits
+    ready, ready, ready, ready + make_interval(secs => (t.policy ->> 'expires')::float8), k.catchup, k.missed, k.backfill, k.limit_group
   from locked k cross join lateral (select start.at + make_interval(secs => %(spacing)s * (k.n - 1)) as ready, {_POLICY} as policy from start) t
   on conflict do nothing
   returning job_id, scheduled_for, queue, claimed_at

@@ -55,15 +55,15 @@ select lane.queue, lane.priority, q.cap, (select count(*)::int from (
 from {LANES} join rota.queue q on q.name = lane.queue and not q.paused
 """
 
-_NEXT_GROUP = f"""(select r.limits from rota.run r where {is_urgent("r")} and r.{HELD} and {urgency("r")} = g.priority
-    and r.limits > g.limits order by {urgency("r")}, r.limits limit 1)"""
+_NEXT_GROUP = f"""(select r.limit_group from rota.run r where {is_urgent("r")} and r.{HELD} and {urgency("r")} = g.priority
+    and r.limit_group > g.limit_group order by {urgency("r")}, r.limit_group limit 1)"""
 HELD_GROUPS = f"""
-with recursive g(priority, limits, n) as (
-  select priority, limits collate "C", 0 from unnest(%(priorities)s::int[], %(after)s::text[]) x(priority, limits)
+with recursive g(priority, limit_group, n) as (
+  select priority, limit_group collate "C", 0 from unnest(%(priorities)s::int[], %(after)s::text[]) x(priority, limit_group)
   union all
-  select g.priority, {_NEXT_GROUP}, n + 1 from g where g.limits is not null and n < %(most)s
+  select g.priority, {_NEXT_GROUP}, n + 1 from g where g.limit_group is not null and n < %(most)s
 )
-select priority, limits from g where n > 0 and limits is not null order by n
+select priority, limit_group from g where n > 0 and limit_group is not null order by n
 """
 
 

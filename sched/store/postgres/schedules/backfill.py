@@ -43,15 +43,15 @@ where to_char(d, 'YYYYMMDD') not in (select day from days) or to_char(d, 'YYYYMM
   select substr(relname, 9, 8) from pg_class where relnamespace = 'rota'::regnamespace and relname ~ '^history_[0-9]+_kept_')
 """
 
-# Each run gets its column `limits` now, and not when it is due to start. That column also records that the job's runs
+# Each run gets its column `limit_group` now, and not when it is due to start. That column also records that the job's runs
 # must not overlap, so the rule still holds if the schedule ends in between.
 ADD = f"""
 with added as (
   insert into rota.run (job_id, scheduled_for, part, state, {JOB_TO_RUN},
-    due_at, claimed_at, ready_at, expires_at, catchup, backfill, limits)
+    due_at, claimed_at, ready_at, expires_at, catchup, backfill, limit_group)
   select j.id, x.tick, j.part, 'waiting', {columns(COPIED, "j", policy=with_nominal("j.policy", "x.nominal"))},
-    x.due_at, x.ready_at, x.ready_at, {expires("x.due_at")}, true, x.backfill, j.limits
-  from (select j.*, {gates("j", "j.id", ALONE)} as limits from rota.job j where j.id = %(id)s offset 0) j,
+    x.due_at, x.ready_at, x.ready_at, {expires("x.due_at")}, true, x.backfill, j.limit_group
+  from (select j.*, {gates("j", "j.id", ALONE)} as limit_group from rota.job j where j.id = %(id)s offset 0) j,
     unnest(%(tick)s::timestamptz[], %(due_at)s::timestamptz[], %(ready_at)s::timestamptz[], %(backfill)s::text[],
       %(nominal)s::text[]) x(tick, due_at, ready_at, backfill, nominal)
   returning ready_at

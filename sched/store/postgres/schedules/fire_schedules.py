@@ -16,7 +16,7 @@ from operator import itemgetter
 
 from rota.sched.model.attempts import Dispatch
 from rota.sched.model.backfill import GIVE_WAY
-from rota.sched.model.planning import Beside, Due, TickPlan, own_calendar, replaced_by, takes_turns
+from rota.sched.model.planning import Beside, Due, TickPlan, forbids_overlap, own_calendar, replaced_by
 from rota.sched.model.states import follows_claim, is_admitted
 from rota.sched.model.urgent import Rooms
 from rota.sched.store.common.calendars import read_calendars
@@ -29,7 +29,7 @@ from rota.sched.store.postgres.fragments.clauses import KEEP_ENDED, LIVE_NODE, R
 from rota.sched.store.postgres.fragments.columns import COPIED, JOB_TO_RUN, columns, tick, with_nominal
 from rota.sched.store.postgres.fragments.conditions import ASLEEP, SAME_JOB, state_that
 from rota.sched.store.postgres.fragments.gates import ALONE, gates, kinds, only_alone
-from rota.sched.store.postgres.fragments.overlap import HAS_TURN, NO_OWN_RUN
+from rota.sched.store.postgres.fragments.overlap import GOES_NEXT, NO_OWN_RUN
 from rota.sched.store.postgres.jobs.changes import CANCEL_RUNS
 from rota.sched.store.postgres.runs.claim import DISPATCH, expires, if_live
 from rota.sched.store.postgres.runs.urgent import DUE_SCHEDULE, LANES, lane_arrays
@@ -65,8 +65,8 @@ limit %(limit)s for update skip locked
 """
 
 ALIVE_JOBS = f"""
-select id, count(*) filter (where own)::int, bool_or(not own), min(since) filter (where own), bool_or(has_turn and not own) from (
-  select job_id::text as id, backfill is null as own, {HAS_TURN} as has_turn,
+select id, count(*) filter (where own)::int, bool_or(not own), min(since) filter (where own), bool_or(goes_next and not own) from (
+  select job_id::text as id, backfill is null as own, {GOES_NEXT} as goes_next,
     case when {state_that(is_admitted)} then case when {ASLEEP} then scheduled_for else claimed_at end end as since
   from rota.run r where job_id = any(%(ids)s::uuid[])) r
 group by 1
@@ -80,7 +80,7 @@ OWN_RUNS = (
 POSTPONE = f"""
 with behind as materialized (
   select job_id as id, scheduled_for as tick, ctid as place from rota.run r
-  where job_id = any(%(ids)s::uuid[]) and backfill is not null and not {HAS_TURN} and due_at <= now()
+  where job_id = any(%(ids)s::uuid[]) and backfill is not null and not {GOES_NEXT} and due_at <= now()
   order by 1, 2 for update skip locked
 )
 update rota.run r set due_at = x.at, expires_at = r.expires_at + (x.at - r.due_at)
@@ -92,8 +92,8 @@ where r.ctid = x.place
 """
 
 # Gives the turn to the first held backfilled run of each of these schedules.
-YIELD_TURN = """
-update rota.run r set given_turn_at = now() from unnest(%(ids)s::uuid[]) j(id) cross join lateral (
+PROMOTE = """
+update rota.run r set promoted_at = now() from unnest(%(ids)s::uuid[]) j(id) cross join lateral (
   select ctid as place from rota.run where job_id = j.id and backfill is not null and state = 'held'
   order by due_at limit 1 for update skip locked) x
 where r.ctid = x.place
@@ -116,14 +116,14 @@ with ticks as materialized (
 {kinds("ticks")},
 fired as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, {JOB_TO_RUN},
-    due_at, claimed_at, expires_at, catchup, missed, waits_for, limits)
+    due_at, claimed_at, expires_at, catchup, missed, waits_for, limit_group)
   select id, at, part, case when free then 'waiting' else 'held' end, case when free then nextval('rota.number') end,
     %(node)s::bigint, {columns(COPIED, policy=with_nominal("policy", "nominal"))},
     due_at, now(), {expires("due_at")}, catchup, n_missed,
-    case when not free then 'limit' end, limits
+    case when not free then 'limit' end, limit_group
   from (
-    select y.*, {only_alone("limits")} and not waits as free from (
-      select j.*, {gates("j", "j.id", ALONE, batch=True)} as limits from ticks j offset 0) y offset 0) z
+    select y.*, {only_alone("limit_group")} and not waits as free from (
+      select j.*, {gates("j", "j.id", ALONE, batch=True)} as limit_group from ticks j offset 0) y offset 0) z
   order by n
   on conflict do nothing
   returning *
@@ -187,7 +187,7 @@ def _advance(store: Base, node: int, rows: Rows, free: Rows) -> Queries[Advanced
     if due is not None:
         cancelled = yield from _cancel_replaced(store, plan)
         if plan.yielding:
-            yield Query(YIELD_TURN, {"ids": text_array(sorted(plan.yielding))})
+            yield Query(PROMOTE, {"ids": text_array(sorted(plan.yielding))})
         fired = yield Query(ADVANCE, {"node": node, **_arrays(plan)})
         if len(fired) < len(plan.fired):
             published = {job_id for _, job_id, *_ in fired}
@@ -205,9 +205,11 @@ def _plan(store: Base, rows: Rows, free: Rows) -> Queries[tuple[TickPlan, list[t
         calendars = yield from read_calendars(store, names)
         jobs = [job._replace(calendar=calendars.get(own_calendar(job.schedule) or "")) for job in jobs]
     live: dict[str, tuple[int, Beside | None]] = {}
-    if taking_turns := [job.job_id for job in jobs if takes_turns(job.schedule)]:
-        for job_id, own, backfilled, since, has_turn in (yield Query(ALIVE_JOBS, {"ids": text_array(taking_turns)})):
-            live[job_id] = own, Beside(since, has_turn) if backfilled else None
+    if without_overlap := [job.job_id for job in jobs if forbids_overlap(job.schedule)]:
+        for job_id, own, backfilled, since, goes_next in (
+            yield Query(ALIVE_JOBS, {"ids": text_array(without_overlap)})
+        ):
+            live[job_id] = own, Beside(since, goes_next) if backfilled else None
     for job in jobs:
         own, beside = live.get(job.job_id, (0, None))
         plan.add(job, live=own, beside=beside)

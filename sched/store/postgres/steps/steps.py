@@ -34,13 +34,13 @@ _AS_TEXT["call_id"] = "call_id::text"
 KEEP_STEP = f"""
 with mine as materialized (
   select x.* from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::text[],
-    %(numbers)s::int[], %(turns)s::int[], %(after_turns)s::int[], %(seconds)s::float8[], %(redispatch)s::boolean[])
-    with ordinality x(id, tick, xfence, name, result, number, turn, after_turn, seconds, renews, n)
+    %(numbers)s::int[], %(outcome_numbers)s::int[], %(after_outcomes)s::int[], %(seconds)s::float8[], %(redispatch)s::boolean[])
+    with ordinality x(id, tick, xfence, name, result, number, outcome_number, after_outcome, seconds, renews, n)
   join rota.run r on {SAME_RUN} and r.fence = x.xfence and r.state = 'running' order by x.n for no key update of r
 ),
 kept as (
-  insert into rota.step (job_id, scheduled_for, step_name, number, turn, after_turn, begun_at, ended_at, result)
-  select id, tick, name, number, turn, after_turn, clock_timestamp() - make_interval(secs => seconds), clock_timestamp(), result from mine
+  insert into rota.step (job_id, scheduled_for, step_name, number, outcome_number, after_outcome, begun_at, ended_at, result)
+  select id, tick, name, number, outcome_number, after_outcome, clock_timestamp() - make_interval(secs => seconds), clock_timestamp(), result from mine
   on conflict do nothing returning job_id, scheduled_for
 ),
 renewed as (
@@ -53,7 +53,7 @@ select n, null from mine join kept on (job_id, scheduled_for) = (id, tick) where
 _OPEN_SIGNAL = "g.job_id = {0} and g.taken_by is null and coalesce(g.scheduled_for = {1}, true)"
 _CALL_IS_OVER = "s.call_id is not null and (select true from rota.need e where e.waiter = s.call_id and e.outcome is null limit 1) is null"
 # Puts runs to sleep until the first of their waits ends. It follows the statement that has locked the runs, so it sees
-# every signal that came too early to wake them. A sleeping run needs no room in its limits, so its column `limits` is
+# every signal that came too early to wake them. A sleeping run needs no room in its limits, so its column `limit_group` is
 # cleared. The column stays if it also makes the run wait for other runs: those of its own job, or of a job that it has
 # replaced.
 FALL_ASLEEP = f"""
@@ -73,7 +73,7 @@ dormant as (
 asleep as (
   update rota.run r set state = 'sleeping', waits_for = case when x.at is null then 'signal' else 'time' end,
     retry_at = x.at, ready_at = x.at, due_at = coalesce(x.at, r.due_at), expires_at = null, attempt = 0, losses = 0,
-    limits = case when strpos(r.limits, '["{JOB}') > 0 then r.limits end
+    limit_group = case when strpos(r.limit_group, '["{JOB}') > 0 then r.limit_group end
   from x where {SAME_RUN} and r.state = 'retrying' returning r.part, r.queue, x.at
 )
 select {naming(repr(RUNS), "(case when count(*) = 1 then min(part) end)", "queue", "min(at)")} from asleep

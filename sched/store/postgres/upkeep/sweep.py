@@ -35,13 +35,13 @@ PORTION = 5000
 
 # Every run whose `claimed_at` is before this time has been committed, because the server limits Rota's statements and
 # the pauses between them.
-_SETTLED = "turn.at - interval '5 min'"
+_SETTLED = "duty_row.at - interval '5 min'"
 
 # This is one statement, so that no time passes between checking the last sweep and declaring nodes dead. FOR UPDATE
 # conflicts with the lock that a node holds on its own row while it claims jobs or begins runs. Such a node is
 # skipped, and the next sweep checks it.
-TURN = f"""
-with turn as materialized (
+TAKE_DUTY = f"""
+with duty_row as materialized (
   select d.low, d.ran_at, now.at, abs(extract(epoch from now.at - d.ran_at)) > %(lease)s as paused,
     make_interval(secs => greatest(0, extract(epoch from now.at - d.ran_at) - %(lease)s / 2)) as stall,
     coalesce(abs(extract(epoch from now.at - d.looked_at)) >= %(after)s / 4, true) or exists (
@@ -50,33 +50,33 @@ with turn as materialized (
   where d.name = 'recovery' for update of d skip locked
 ),
 late as materialized (
-  select m.id from turn join rota.member m on not turn.paused and m.state = 'live'
-    and m.beat_at + turn.stall < turn.at - make_interval(secs => greatest(m.lease_s, %(lease)s))
+  select m.id from duty_row join rota.member m on not duty_row.paused and m.state = 'live'
+    and m.beat_at + duty_row.stall < duty_row.at - make_interval(secs => greatest(m.lease_s, %(lease)s))
   order by m.id for update of m skip locked
 ),
 dead as (
-  update rota.member m set state = 'dead', ended_at = turn.at from turn, late
-  where m.id = late.id and m.beat_at < turn.at - make_interval(secs => %(lease)s) returning m.id
+  update rota.member m set state = 'dead', ended_at = duty_row.at from duty_row, late
+  where m.id = late.id and m.beat_at < duty_row.at - make_interval(secs => %(lease)s) returning m.id
 ),
 spared as (
-  update rota.member m set beat_at = case when turn.paused then turn.at else m.beat_at + turn.stall end from turn
-  where (turn.paused or turn.stall > '0') and m.state = 'live' and m.id not in (select id from late)
-    and abs(extract(epoch from turn.at - m.beat_at)) > %(lease)s / 2
+  update rota.member m set beat_at = case when duty_row.paused then duty_row.at else m.beat_at + duty_row.stall end from duty_row
+  where (duty_row.paused or duty_row.stall > '0') and m.state = 'live' and m.id not in (select id from late)
+    and abs(extract(epoch from duty_row.at - m.beat_at)) > %(lease)s / 2
 ),
 set_back as (
-  update rota.duty d set ran_at = greatest(d.ran_at, turn.ran_at) from turn
-  where d.name = 'retention' and turn.ran_at > turn.at + interval '{STEP_SECONDS} s'
+  update rota.duty d set ran_at = greatest(d.ran_at, duty_row.ran_at) from duty_row
+  where d.name = 'retention' and duty_row.ran_at > duty_row.at + interval '{STEP_SECONDS} s'
 ),
 took as (
-  update rota.duty d set ran_at = turn.at, looked_at = case when turn.scan then turn.at else d.looked_at end,
-    low = case when turn.scan then least({_SETTLED}, (
+  update rota.duty d set ran_at = duty_row.at, looked_at = case when duty_row.scan then duty_row.at else d.looked_at end,
+    low = case when duty_row.scan then least({_SETTLED}, (
       select r.claimed_at from rota.run r
-      where r.claimed_at >= case when turn.low <= {_SETTLED} then turn.low else '-infinity' end and r.claimed_at < {_SETTLED}
+      where r.claimed_at >= case when duty_row.low <= {_SETTLED} then duty_row.low else '-infinity' end and r.claimed_at < {_SETTLED}
         and r.waits_for is null
       order by r.claimed_at limit 1)) else d.low end
-  from turn where d.name = 'recovery'
+  from duty_row where d.name = 'recovery'
 )
-select turn.scan, array(select id from dead order by id), exists (select from rota.order_line) from turn
+select duty_row.scan, array(select id from dead order by id), exists (select from rota.order_line) from duty_row
 """
 """Returns whether to scan the runs, the newly dead nodes, and whether an order key is in use.
 
@@ -179,7 +179,7 @@ _WORKER_GONE = f"(case when {_DRAINED} then {_WORKER_STOPPED} else {_WORKER_LOST
 # message must not begin it any more.
 REQUEUE = f"""{_LIVES_ON}
 update rota.run r set state = 'waiting', owner = null, fence = null, losses = losses + (not {_DRAINED})::int, attempt = attempt - 1,
-  dispatch = case when r.limits is null then r.dispatch end,
+  dispatch = case when r.limit_group is null then r.dispatch end,
   errors = {with_error("r.errors", _WORKER_GONE)}, ready_at = clock_timestamp() from x where {SAME_RUN} returning 1
 """
 
@@ -199,7 +199,7 @@ select {DEATH} from died
 _MESSAGE_LOST = "jsonb_build_object('attempt', r.attempt + 1, 'type', 'MessageLost', 'message', %(lost_message)s::text, 'interruption', true)"
 READY = f"""{_locked(_WAITING)}
 update rota.run r set ready_at = least(r.ready_at, greatest(clock_timestamp(), r.retry_at)),
-  dispatch = case when r.limits is null and not %(moved)s then r.dispatch end,
+  dispatch = case when r.limit_group is null and not %(moved)s then r.dispatch end,
   errors = {with_error("r.errors", _MESSAGE_LOST)}, audits = least(r.audits + %(doubts)s, {DOUBTS}) from x where {SAME_RUN} returning 1
 """
 
@@ -217,7 +217,7 @@ _MOVES = {
 @transaction(use_indexes=True, single=True, again=True)
 def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Queries[Swept]:
     """Runs one sweep. If there is nothing to do, a sweep is a single statement."""
-    turn = yield Query(TURN, {"lease": lease, "after": after})
+    turn = yield Query(TAKE_DUTY, {"lease": lease, "after": after})
     scan, dead, any_line = turn[0] if turn else (False, [], False)
     if any_line:
         yield from sweep_lines(store)
