@@ -143,7 +143,10 @@ async def _side_by_side(attempts: Sequence[Attempt], calls: Sequence[Callable[[]
             return None, error
 
     loop, pairs = asyncio.get_running_loop(), zip(attempts, calls, strict=True)
-    tasks = [loop.create_task(outcome(call), context=each.variables and each.variables.copy()) for each, call in pairs]
+    tasks = [
+        loop.create_task(outcome(call), context=each.execution.variables and each.execution.variables.copy())
+        for each, call in pairs
+    ]
     return [await task for task in tasks]
 
 
@@ -412,7 +415,7 @@ class Sandbox:
             self._gathered.clear()
         outcomes = self._call([*messages])
         if fault == "killed":
-            for stream in filter(None, (attempt.stream for attempt in messages)):
+            for stream in filter(None, (attempt.output.stream for attempt in messages)):
                 stream.stored().result()
             self._lose_worker()
         for (attempt, message), outcome in zip(messages.items(), outcomes, strict=True):
@@ -445,10 +448,10 @@ class Sandbox:
         first, *_ = calls = [self._prepare(attempt) for attempt in attempts]
         try:
             with _marking_ctrl_c():
-                if attempts[0].shared_call:
+                if attempts[0].execution.shared_call:
                     return self._await(_side_by_side(attempts, calls))  # type: ignore[no-any-return]
                 if attempts[0].in_loop:
-                    return [(self._await(first(), attempts[0].variables), None)]
+                    return [(self._await(first(), attempts[0].execution.variables), None)]
                 in_async_test = running_loop() is not None
                 return [(_in_thread(first) if in_async_test else first(), None)]
         except Interrupted:
@@ -461,7 +464,9 @@ class Sandbox:
         variables = copy_context()
         for variable, value in self._set_by_hooks.items():
             variables.run(variable.set, value)
-        attempt.variables = variables = StartVariables(variables, lambda _, coroutine: self._await(coroutine)).copy()
+        attempt.execution.variables = variables = StartVariables(
+            variables, lambda _, coroutine: self._await(coroutine)
+        ).copy()
         return partial(variables.run, RunContext(attempt, self._pools, EndlessLease()).invoke)  # type: ignore[arg-type]
 
     def _await(self, coroutine: Coroutine[Any, Any, Any], variables: Variables | None = None) -> Any:

@@ -46,7 +46,7 @@ class DeferredEnds:
     _tasks: dict[Attempt, tuple[asyncio.Task[None], float]] = field(default_factory=dict)
 
     def put(self, attempt: Attempt, end: End, error: BaseException | None = None) -> None:
-        if attempt.stream or self.works(attempt):
+        if attempt.output.stream or self.works(attempt):
             self.ends[attempt] = end
             self._tasks[attempt] = asyncio.create_task(self._outlast(attempt, error)), time.monotonic()
         else:
@@ -67,8 +67,8 @@ class DeferredEnds:
         def stopped() -> bool:
             return attempt.ownership == "dropped" or not self.works(attempt)
 
-        if attempt.stream:
-            await asyncio.wrap_future(attempt.stream.close(self.ends[attempt]))
+        if attempt.output.stream:
+            await asyncio.wrap_future(attempt.output.stream.close(self.ends[attempt]))
         seconds = 0.05
         while not await until(stopped, seconds, 0.025):
             with suppress(RotaError):  # the heartbeat reports an outage

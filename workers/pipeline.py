@@ -289,7 +289,6 @@ class Pipeline:
                 run,
                 pick(self.handlers[run.handler], batch[run.key].queue),
                 now,
-                checkpoint=run.checkpoint,
                 unknown_after=after,
             )
             for run in begun
@@ -326,7 +325,7 @@ class Pipeline:
         now = time.monotonic()
         ended = [each for each in ended if each[0].ownership != "released"]
         for attempt, value, raised in ended:
-            average(self.stats.run_seconds, attempt.delivered.queue, attempt.took)
+            average(self.stats.run_seconds, attempt.delivered.queue, attempt.execution.took)
             error = attempt.handler_ended(raised)
             # A shortcut that saves a short run 10% of its time.
             if value is None and error is None and attempt.plain and not self.executor.works(attempt):
@@ -339,11 +338,11 @@ class Pipeline:
                 end = judge(attempt, value, error, CHANCE.random(), now - attempt.began)
             self.held.put(attempt, end, error)
         self.stats.observe("run", [now - attempt.began for attempt, _, _ in ended])
-        self.stats.trends.ran([each[0].run.handler for each in ended], [each[0].took for each in ended])
+        self.stats.trends.ran([each[0].run.handler for each in ended], [each[0].execution.took for each in ended])
 
     def _pass_on(self, attempt: Attempt, end: End, error: BaseException | None) -> None:
         failure_log.log_attempt(attempt, end := attempt.logged(end))
-        attempt.result = None
+        attempt.output.result = None
         if end.kind == "snooze" and (note := json.loads(end.error or "{}")).get("type") == "UnknownArgument":
             self._unreadable = f"handler {attempt.run.handler}: {note['message']}", time.monotonic() + REPORTED_SECONDS
         if has_failed(end, error) and attempt.ownership != "dropped":
@@ -351,13 +350,13 @@ class Pipeline:
         if end.dies and attempt.ownership != "dropped":
             attempt.error = error or attempt.error
         elif error is not None:
-            attempt.variables = None  # the variables refer to the attempt, which would be a cycle
+            attempt.execution.variables = None  # the variables refer to the attempt, which would be a cycle
             _release(attempt, error)
         if attempt.ownership == "dropped":
             self._count_refused(attempt, end)
         elif attempt.completed:
             self._written([(attempt, end)], {})
-        elif attempt.pending is not NOTHING and end.kind == "succeeded":
+        elif attempt.writes.pending is not NOTHING and end.kind == "succeeded":
             self.writes.put(attempt, end)
             self._wake.set()
         else:
@@ -480,7 +479,9 @@ class Pipeline:
             self._end(attempt, end.as_cancelled())
             return
         self.slots.free([attempt])
-        if standing.state is None and attempt.commit == "sent":  # its block has committed, but the answer was lost
+        if (
+            standing.state is None and attempt.writes.commit == "sent"
+        ):  # its block has committed, but the answer was lost
             self.stats.ended("succeeded")
         elif standing.state is None and attempt.end_sent:  # an earlier try has ended the run, but the answer was lost
             self.stats.ended(end.kind)
@@ -598,14 +599,14 @@ class Pipeline:
     def _handed_back(self, attempt: Attempt) -> End:
         kind, why = ("WorkerBusy", "had no free thread") if self.slots.open else ("WorkerStopped", "was stopped")
         note = entry(attempt.run.attempt, kind, f"worker {self.node} {why}")
-        if attempt.started and not attempt.handler.repeatable:
+        if attempt.execution.started and not attempt.handler.repeatable:
             return attempt.end("dead", f"its worker {why}, {NOT_REPEATED}", error=note)
         return attempt.end("release", error=note)
 
     def last_ends(self) -> list[End]:
         """Takes the ends that wait for their code. A success counts only with its writes, which no other process can commit."""
         return [
-            self._handed_back(attempt) if end.kind == "succeeded" and attempt.pending else attempt.logged(end)
+            self._handed_back(attempt) if end.kind == "succeeded" and attempt.writes.pending else attempt.logged(end)
             for attempt, end in self.held.take().items()
         ]
 
@@ -628,10 +629,10 @@ def _log_death(attempt: Attempt, end: End, refusal: Standing | None) -> None:
     error, attempt.error = attempt.error, None
     if refusal is None or (refusal.state is None and attempt.end_sent):
         failure_log.log_death(attempt, end, error)
-    attempt.variables = None
+    attempt.execution.variables = None
     _release(attempt, error)
 
 
 def _release(attempt: Attempt, error: BaseException | None) -> None:
-    if attempt.shared_call is None:  # or else the other attempts of its call still need the traceback
+    if attempt.execution.shared_call is None:  # or else the other attempts of its call still need the traceback
         failure_log.release(error)

@@ -466,7 +466,8 @@ class Worker:
         """
         pipeline.executor.give_up_overdue()
         stuck = max(
-            len({each.shared_call or each for each in pipeline.executor.stuck.copy()}), run_threads.stuck(PATIENCE)
+            len({each.execution.shared_call or each for each in pipeline.executor.stuck.copy()}),
+            run_threads.stuck(PATIENCE),
         )
         if stuck > self._settings.concurrency and not stop.is_set():
             log.critical("%s handlers do not end despite their timeout or cancel: draining and exiting", stuck)

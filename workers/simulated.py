@@ -165,7 +165,7 @@ class SimulatedWorker:
         (run,) = begins.begun
         delivered = DeliveredRun(None, WorkItem(*key, message.dispatch), key, message.queue, 0.0)
         handler = picker(self.app)(self.app.handlers[run.handler], message.queue)
-        return Attempt(delivered, run, handler, time.monotonic(), checkpoint=run.checkpoint)
+        return Attempt(delivered, run, handler, time.monotonic())
 
     def end(self, attempt: Attempt, value: Any, error: BaseException | None, *, defers: bool = False) -> End:
         """Stores the end of an attempt whose handler has returned `value` or raised `error`. Leaves its error in `attempt.error`.
@@ -174,9 +174,9 @@ class SimulatedWorker:
         """
         attempt.error = error = attempt.handler_ended(error)
         end = judge(attempt, value, error, 0.5)
-        if attempt.stream:
-            attempt.stream.close(end).result()
-        if attempt.pending:
+        if attempt.output.stream:
+            attempt.output.stream.close(end).result()
+        if attempt.writes.pending:
             assert self._pools is not None
             end = end_alone(self._pools, attempt, end, 0.5)
         end = attempt.logged(end)._replace(redispatch=end.redispatch or attempt.run.limited or not defers)

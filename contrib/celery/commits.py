@@ -54,7 +54,7 @@ def commit(
         then()
 
     once = partial(run.commit, text, submit)
-    once() if run.attempt.block else sending.despite_outage(once)  # an outage loses the writes of a block
+    once() if run.attempt.writes.block else sending.despite_outage(once)  # an outage loses the writes of a block
     run.close(IN_HOOK)
 
 
@@ -158,7 +158,7 @@ def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
     def failure(task_id: str, exc: BaseException, *args: Any, **more: Any) -> None:
         if sender := _sender_of(task_id, more.get("request")):
             attempt = sender.attempt
-            sender.resumes |= attempt.in_doubt and isinstance(exc, Unreachable)
+            sender.resumes |= attempt.writes.in_doubt and isinstance(exc, Unreachable)
             if sender.resumes or attempt.lost or attempt.superseded:
                 return
             more |= {"call_errbacks": True} if sender.retry_refused else {}
@@ -183,7 +183,7 @@ def _after_exception(init: Callable[..., None], info: Any, state: str, retval: A
     if (sender := sending.SENDER.get()) is None or (current_task and current_task.request.is_eager):
         return
     # A retry with an exception, as that of `autoretry_for`, is a failure, so it expects the rollback.
-    refused = state == states.RETRY and sender.attempt.block and getattr(retval, "exc", None) is None
+    refused = state == states.RETRY and sender.attempt.writes.block and getattr(retval, "exc", None) is None
     if state == states.IGNORED:
         sender.on_ignore()
     discard(sender)

@@ -27,7 +27,7 @@ def message_of(task: Any, attempt: Attempt, *, started: bool, **around: Any) -> 
     around: the channel and the delivery tag of the message.
     """
     run, conf, arguments = attempt.run, task.app.conf, attempt.arguments()
-    if started and run.losses and not (attempt.handler.repeatable or commits.committed(attempt.checkpoint)):
+    if started and run.losses and not (attempt.handler.repeatable or commits.committed(attempt.writes.checkpoint)):
         raise NoRetry(f"its worker was lost, {NOT_REPEATED}")
     message = messages.unpack(arguments, attempt.policy.meta or {}, conf.accept_content)
     _check_key(task, attempt, arguments, message)

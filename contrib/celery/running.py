@@ -96,7 +96,7 @@ def run(task: Any, ctx: Any) -> Any:
 def _run(task: Any, ctx: Any, traced: Traced) -> Any:
     adapted = AdaptedRun(ctx)
     sender = Sender(ctx, adapted.attempt, traced.args[2])
-    if (done := commits.committed(sender.attempt.checkpoint)) and (failure := done.get("failure")):  # from 0.6
+    if (done := commits.committed(sender.attempt.writes.checkpoint)) and (failure := done.get("failure")):  # from 0.6
         lost = NoRetry(
             "its process was lost after a commit that followed the task's exception: check its effects, and send it again"
         )
@@ -173,7 +173,7 @@ def _continue_as_others(sender: Sender) -> None:
 
 
 def _has_committed(sender: Sender) -> bool:
-    return bool(commits.committed(sender.attempt.checkpoint))
+    return bool(commits.committed(sender.attempt.writes.checkpoint))
 
 
 def _send_rest(sender: Sender, own: Sequence[Sent], *, continues: bool) -> None:

@@ -132,18 +132,18 @@ class Sender:
     @property
     def pending(self) -> bool:
         """Whether the task has called `ctx.write` or `ctx.follow`, and those writes wait for the task to end."""
-        return bool(self.attempt.pending) and self.attempt.block is None
+        return bool(self.attempt.writes.pending) and self.attempt.writes.block is None
 
     @property
     def uncommitted(self) -> bool:
         """Whether the task has pending writes, or a block that waits for the task to end."""
-        return self.pending or bool(self.attempt.block and self.attempt.block.ended)
+        return self.pending or bool(self.attempt.writes.block and self.attempt.writes.block.ended)
 
     @property
     def repeats(self) -> bool:
         """Whether an earlier execution of the task may have sent the same messages."""
         # A worker that had only lost its connection takes back the loss, which `redelivered` reads.
-        again = self.attempt.checkpoint or self.attempt.run.returned
+        again = self.attempt.writes.checkpoint or self.attempt.run.returned
         return bool(self.request["delivery_info"]["redelivered"] or again)
 
     def is_continued_by(self, sent: Sent) -> bool:
@@ -270,7 +270,7 @@ def joined() -> Any:
 
 def _block() -> Any:
     """Returns the open `ctx.transaction()` block, if there is one."""
-    return (attempt := _attempt()) and attempt.block
+    return (attempt := _attempt()) and attempt.writes.block
 
 
 def _attempt() -> Any:
@@ -291,7 +291,7 @@ def despite_outage[T](send_once: Callable[[], T]) -> T:
                 return send_once()
         except Unreachable as error:
             in_task = (attempt := _attempt()) and attempt.handler.hosted and not attempt.over
-            if not in_task or attempt.in_doubt or any(transaction()) or time.monotonic() > deadline:
+            if not in_task or attempt.writes.in_doubt or any(transaction()) or time.monotonic() > deadline:
                 raise
             if not pause:
                 log.warning("a task waits for the store, to send its messages or commit its writes: %s", error)

@@ -32,7 +32,7 @@ from rota.workers.execution.context import RunContext
 lazy from rota.sched.model.attempts import End
 lazy from rota.sched.store.transaction import SyncOrAsync, Transaction
 lazy from rota.sched.store.user_writes import Write
-lazy from rota.workers.attempts.attempt import Block
+lazy from rota.workers.attempts.parts import Block
 lazy from rota.workers.commits.connection_pools import Pools
 
 _SYNC_ONLY = (
@@ -120,7 +120,7 @@ class Atomic:
 
 
 def open_transaction(ctx: Context) -> Block | None:
-    return AdaptedRun(ctx).attempt.block if isinstance(ctx, RunContext) else None
+    return AdaptedRun(ctx).attempt.writes.block if isinstance(ctx, RunContext) else None
 
 
 def in_sandbox(ctx: Context) -> bool:
@@ -164,7 +164,7 @@ class DjangoTransaction(HandlerTransaction):
         super()._wait_for_return()
         self.database.inc_thread_sharing()
         self._served = getattr(SERVING, "thread", None)
-        if self._served and self._attempt.step is not None and self._attempt.awaited:
+        if self._served and self._attempt.step is not None and self._attempt.writes.awaited:
             self._served.reserved = self._attempt
         elif not self._served and threading.get_ident() != self._caller and not self._in_test:
             self._taken = True

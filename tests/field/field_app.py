@@ -75,7 +75,7 @@ def die() -> NoReturn:
 
 def die_after_commit(ctx: Context) -> None:
     """Lets the process die once the handler has returned and its block has committed."""
-    ctx._attempt.block._committed = die
+    ctx._attempt.writes.block._committed = die
 
 
 @app.handler(retry=Retry(attempts=2, base=0.5))

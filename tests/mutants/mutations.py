@@ -1113,7 +1113,7 @@ MUTATIONS = (
     Mutation(
         "lone-run-skips-its-writes",
         12,
-        (Edit(GROUP, "or not attempt.pending:", "or attempt.pending:"),),
+        (Edit(GROUP, "or not attempt.writes.pending:", "or attempt.writes.pending:"),),
         (WRITE_EDGES + "test_a_lone_run_repeats_its_commit_without_effect_if_the_answer_is_lost",),
     ),
     Mutation(
@@ -1125,25 +1125,43 @@ MUTATIONS = (
     Mutation(
         "rollback-drops-pending-writes",
         12,
-        (Edit(TRANSACTION, "attempt.pending = self._before", "_ = self._before"),),
+        (Edit(TRANSACTION, "attempt.writes.pending = self._before", "_ = self._before"),),
         (JOINING_WRITES,),
     ),
     Mutation(
         "write-after-the-handler",
         12,
-        (Edit(TRANSACTION, "if attempt.over or attempt.completed or attempt.closed:", "if attempt.closed:"),),
+        (
+            Edit(
+                TRANSACTION,
+                "if attempt.over or attempt.completed or attempt.execution.closed:",
+                "if attempt.execution.closed:",
+            ),
+        ),
         (OVERTAKING,),
     ),
     Mutation(
         "checkpoint-overtakes-writes",
         12,
-        (Edit(TRANSACTION, " > use_checkpoint(attempt) or attempt.pending.writes:", " > use_checkpoint(attempt):"),),
+        (
+            Edit(
+                TRANSACTION,
+                " > use_checkpoint(attempt) or attempt.writes.pending.writes:",
+                " > use_checkpoint(attempt):",
+            ),
+        ),
         (OVERTAKING,),
     ),
     Mutation(
         "success-beside-an-open-block",
         12,
-        (Edit("workers/attempts/judge_attempt.py", "(attempt.in_doubt or attempt.block):", "attempt.in_doubt:"),),
+        (
+            Edit(
+                "workers/attempts/judge_attempt.py",
+                "(attempt.writes.in_doubt or attempt.writes.block):",
+                "attempt.writes.in_doubt:",
+            ),
+        ),
         (WRITES + "test_an_attempt_fails_if_it_leaves_its_pending_writes_in_an_open_block",),
     ),
     Mutation(
@@ -1233,19 +1251,31 @@ MUTATIONS = (
     Mutation(
         "lost-portion-is-not-noted",
         13,
-        (Edit(TRANSACTION, "attempt.in_doubt = True", "pass"),),
+        (Edit(TRANSACTION, "attempt.writes.in_doubt = True", "pass"),),
         (LOST_PORTION,),
     ),
     Mutation(
-        "transaction-after-lost-portion", 13, (Edit(TRANSACTION, "if attempt.in_doubt:", "if False:"),), (LOST_PORTION,)
+        "transaction-after-lost-portion",
+        13,
+        (Edit(TRANSACTION, "if attempt.writes.in_doubt:", "if False:"),),
+        (LOST_PORTION,),
     ),
     Mutation(
-        "checkpoint-after-lost-portion", 13, (Edit(TRANSACTION, "if attempt.in_doubt:", "if False:"),), (LOST_PORTION,)
+        "checkpoint-after-lost-portion",
+        13,
+        (Edit(TRANSACTION, "if attempt.writes.in_doubt:", "if False:"),),
+        (LOST_PORTION,),
     ),
     Mutation(
         "success-after-lost-portion",
         13,
-        (Edit("workers/attempts/judge_attempt.py", "(attempt.in_doubt or attempt.block):", "attempt.block:"),),
+        (
+            Edit(
+                "workers/attempts/judge_attempt.py",
+                "(attempt.writes.in_doubt or attempt.writes.block):",
+                "attempt.writes.block:",
+            ),
+        ),
         (LOST_PORTION,),
     ),
     # Committed checkpoints, and the values of writes.
@@ -1477,8 +1507,8 @@ MUTATIONS = (
         (
             Edit(
                 "workers/deferred_ends.py",
-                "if attempt.stream or self.works(attempt):",
-                "if attempt.stream:",
+                "if attempt.output.stream or self.works(attempt):",
+                "if attempt.output.stream:",
             ),
         ),
         (

@@ -2,11 +2,9 @@
 
 import json
 import time
-from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Literal, NamedTuple, Protocol
-lazy from contextvars import Context as Variables
+from typing import Any, Literal, NamedTuple
 
 from rota.sched.base.durations import duration_text
 from rota.sched.base.known_secrets import KnownSecrets
@@ -16,28 +14,16 @@ from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
 from rota.sched.model.attempts import Begun, End, EndKind
 from rota.sched.model.inheritance import Inheritance
 from rota.sched.model.limits import Limit, StoredLimit
-from rota.sched.model.policy import NO_POLICY, Policy, Retry
+from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.states import SUSPECT_LOSSES
-from rota.workers.attempts.handover import NOTHING, Pending
-from rota.workers.attempts.log_buffer import LogBuffer, ReadLog, with_log
+from rota.workers.attempts.handover import NOTHING
+from rota.workers.attempts.log_buffer import with_log
+from rota.workers.attempts.parts import Execution, Output, StepFacts, WriteState
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.broker.messages import Delivery
 lazy from rota.sched.broker.work import WorkItem
 lazy from rota.sched.handlers.handler import Handler
-lazy from rota.sched.store.transaction import Transaction
 
-Phase = Literal["active", "returned", "raised", "given_up"]
-"""The state of the handler.
-
-active: it is running, or waits for a thread.
-returned, raised: it has ended, so nothing more can become pending.
-given_up: its thread or coroutine did not end in time, and may still be running. The store rejects its later writes.
-"""
-Commit = Literal["none", "sent", "confirmed"]
-"""The state of the commit with which the handler's process stores the run's outcome, after the handler has ended.
-
-`sent` means that the store has not answered, so the commit may or may not have succeeded.
-"""
 Ownership = Literal["owned", "dropped", "released"]
 """Whether the run still belongs to this worker.
 
@@ -48,56 +34,11 @@ released: this worker has handed the run back, for example in a drain. It ignore
 NOT_REPEATED = "and it may have done a part of its work, which must not be repeated without a redrive"
 
 
-class Block(Protocol):
-    """An open `ctx.transaction()` block of a handler. `HandlerTransaction` documents the methods."""
-
-    ended: bool
-    is_async: bool
-    pools: Any
-    savepoints: Any
-
-    @property
-    def connection(self) -> Any: ...
-    @property
-    def has_caller(self) -> bool: ...
-    def run[T](self, txn: Transaction[T]) -> T: ...
-    async def arun[T](self, txn: Transaction[T]) -> T: ...
-    def drive(self, txn: Transaction[Any]) -> Any: ...
-    def replace_checkpoint(self, text: str) -> None: ...
-    def check_inside(self) -> None: ...
-    def finish(self, outcome: End | BaseException, *, awaited: bool) -> Any: ...
-
-
 class Halt(NamedTuple):
     """The end of an attempt that a step or wait has decided. Nothing that the handler does afterwards changes it."""
 
     end: End
     error: BaseException | None = None
-
-
-class FailedStep(NamedTuple):
-    """What an error has to do with the steps of its run.
-
-    name: the step that has raised it, or that was running when the attempt timed out.
-    retry, attempts, age: the step's own policy, how often it has failed, and the seconds since its first failure.
-    last: the step gets no further attempt.
-    stored: the error is the step's outcome, because the handler has acted on it.
-    then: the step or wait with which the handler has acted on it.
-    trace: the traceback of an error that an earlier attempt has stored.
-    missed: the wait whose `NoSignal` the handler has caught before it raised this error, with no step in between.
-    earlier: the error on which the handler was acting, if code outside the steps has then raised a new one.
-    """
-
-    name: str | None = None
-    retry: Retry | None = None
-    attempts: int = 0
-    age: float = 0.0
-    last: bool = False
-    stored: bool = False
-    then: str | None = None
-    trace: str | None = None
-    missed: str | None = None
-    earlier: str | None = None
 
 
 @dataclass(eq=False, slots=True)
@@ -127,48 +68,31 @@ class DeliveredRun:
 class Attempt:
     """A run that the store has assigned to this worker, until its end is stored. Times come from the monotonic clock.
 
-    policy: the job's own options, which override those of the handler.
+    The worker's pipeline owns these fields:
+
     began: when the store assigned the run.
-    started: when the handler was called.
-    took: how long the handler ran, in seconds.
-    phase, commit, ownership: the three states of the attempt. Their types say what each value means.
-    cancelled: a user has requested a cancel.
-    stored_end: the outcome that this commit has stored.
-    superseded: the store has rejected a write of the handler, because the run no longer belongs to this attempt.
-    end_sent: the worker has tried to store the end before. That try may have succeeded without an answer.
-    result: the value that the handler has passed to `ctx.result`, in a tuple because it can be None.
-    error: the exception that made the run dead. It is logged once the store has recorded the death.
-    variables: the context variables of the run, in which the worker logs the run's errors.
-    progress, checkpoint: JSON text.
-    pending: the writes and jobs that commit with the run's completion.
-    dropped: describes the writes and jobs that a `Snooze`, a `Cancel` or a requested cancel has discarded.
-    early_jobs: how many jobs were pending when the handler first read or stored its checkpoint. None until then.
-    block: the `ctx.transaction()` that is open.
-    lingered: when Rota has failed the attempt, because it had not returned in time after its block. 0 if it has not.
-    is_trial: `rota check` resumes the run up to its last stored call, without any effect (`execution/trial_resume.py`).
-    crashes: a sandbox loses the worker before the outcome is stored.
-    awaited: the handler ends in an event loop of Rota, which can commit an async block.
-    closed: set once a hosted task has ended. It is the remedy for a hook that still wants to write.
-    warned: the warnings that the attempt has logged.
-    in_doubt: the answer to the commit of a checkpoint or step was lost. Only the next attempt can know where to continue.
+    policy: the job's own options, which override those of the handler.
     unknown_after: a worker whose handler does not accept the run's arguments leaves the run to newer workers. After
         this many seconds of that, the run is dead.
-    had_failed_step: the function of a step has raised an error, so it may have left work behind.
-    work: its unfinished calls in executors, and its tasks (`concurrency/left_work.py`).
-    waits_since: when its end has begun to wait for those tasks. 0 if it has not.
-    acted: the handler has submitted a job or committed a transaction outside its steps. A resume would repeat that.
-    acted_outside: the handler has steps, and has had an effect outside them that a redrive may repeat or contradict.
-    halt: set once the attempt has to end, for a sleep, a step's retry, a hand-over, or because Rota has refused a step.
-    steps: the attempt's `Steps`, from the first step or wait until the handler has ended.
-    shared_call: its `SharedCall`, if its handler takes many jobs in one call.
-    stream: its `Stream`, once the run has emitted a value.
-    spending: its `Spending`, once the run has called `ctx.spend`.
-    failed_step: what the handler's error has to do with its steps.
+    is_trial: `rota check` resumes the run up to its last stored call, without any effect (`execution/trial_resume.py`).
+    crashes: a sandbox loses the worker before the outcome is stored.
+    cancelled: a user has requested a cancel.
+    end_sent: the worker has tried to store the end before. That try may have succeeded without an answer.
+    error: the exception that made the run dead. It is logged once the store has recorded the death.
     secrets: hides the secret arguments in logs and errors, while the attempt exists.
-    span: its span, if the program uses OpenTelemetry.
-    log: the lines that the handler has logged. None until there is a line.
-    joins_block: set if another framework runs the handler. Each block calls it first, to store the tasks that belong to pending writes.
-        It gets the stack that the block exits with its commit or rollback.
+
+    The handler's side reports these to the pipeline, also from another process:
+
+    progress: JSON text.
+    superseded: the store has rejected a write of the handler, because the run no longer belongs to this attempt.
+    lingered: when Rota has failed the attempt, because it had not returned in time after its block. 0 if it has not.
+
+    `workers/steps` sets these:
+
+    steps: the attempt's `Steps`, from the first step or wait until the handler has ended.
+    halt: set once the attempt has to end, for a sleep, a step's retry, a hand-over, or because Rota has refused a step.
+
+    The other state is in four parts, each with its own owner (`parts.py`).
     """
 
     delivered: DeliveredRun
@@ -176,52 +100,32 @@ class Attempt:
     handler: Handler[..., Any]
     began: float
     policy: Policy = NO_POLICY
-    started: float | None = None
-    took: float = 0.0
-    phase: Phase = "active"
-    commit: Commit = "none"
+    unknown_after: float = 3600.0
+    is_trial: bool = False
+    crashes: bool = False
     ownership: Ownership = "owned"
     cancelled: bool = False
-    stored_end: End | None = None
-    superseded: bool = False
     end_sent: bool = False
-    result: tuple[Any] | None = None
     error: BaseException | None = None
-    variables: Variables | None = None
-    progress: str | None = None
-    checkpoint: str | None = None
-    unknown_after: float = 3600.0
-    pending: Pending = NOTHING
-    dropped: tuple[str, ...] = ()
-    block: Block | None = None
-    warned: tuple[str, ...] = ()
-    in_doubt: bool = False
-    early_jobs: int | None = None
-    lingered: float = 0.0
-    crashes: bool = False
-    is_trial: bool = False
-    awaited: bool = False
-    closed: str | None = None
-    joins_block: Callable[[ExitStack], None] | None = None
-    log: LogBuffer | ReadLog | None = None
-    had_failed_step: bool = False
-    work: dict[Any, Any] = field(default_factory=dict)
-    waits_since: float = 0.0
-    acted: bool = False
-    acted_outside: bool = False
-    halt: Halt | None = None
-    steps: Any = None
-    stream: Any = None
-    spending: Any = None
-    shared_call: Any = None
-    failed_step: FailedStep | None = None
     secrets: KnownSecrets | None = None
-    span: Any = None
+
+    progress: str | None = None
+    superseded: bool = False
+    lingered: float = 0.0
+
+    steps: Any = None
+    halt: Halt | None = None
+
+    execution: Execution = field(default_factory=Execution)
+    writes: WriteState = field(default_factory=WriteState)
+    output: Output = field(default_factory=Output)
+    step_facts: StepFacts = field(default_factory=StepFacts)
 
     step = None
     """Always None here. Inside a step, `ctx` uses a `StepAttempt`, which has the step's name (`steps/step_functions.py`)."""
 
     def __post_init__(self) -> None:
+        self.writes.checkpoint = self.run.checkpoint
         if SEAL in self.run.args:
             self.secrets = KnownSecrets(self.run.args)
         if self.run.policy is not None:
@@ -283,10 +187,10 @@ class Attempt:
 
     def handler_ended(self, error: BaseException | None) -> BaseException | None:
         """Notes the handler's end. Returns the error that counts, which a halt may have replaced."""
-        if self.phase == "active":
-            self.phase = "returned" if error is None else "raised"
+        if self.execution.phase == "active":
+            self.execution.phase = "returned" if error is None else "raised"
         if self.steps is not None:
-            self.failed_step, self.steps = self.steps.end(error), None
+            self.step_facts.failed_step, self.steps = self.steps.end(error), None
         return error if self.halt is None else self.halt.error
 
     @property
@@ -297,7 +201,7 @@ class Attempt:
     @property
     def only_sleeps(self) -> bool:
         """Whether it goes to sleep without a failed or cancelled step. Its tasks then only wait for the resume."""
-        return self.asleep and not (self.cancelled or self.had_failed_step)
+        return self.asleep and not (self.cancelled or self.step_facts.had_failed_step)
 
     def drop(self) -> None:
         if self.ownership == "owned":
@@ -306,24 +210,31 @@ class Attempt:
     @property
     def over(self) -> bool:
         """Whether the handler has ended, or was given up."""
-        return self.phase != "active"
+        return self.execution.phase != "active"
 
     @property
     def completed(self) -> bool:
         """Whether the handler's process has stored the run's outcome, together with its writes."""
-        return self.commit == "confirmed"
+        return self.writes.commit == "confirmed"
 
     @property
     def lost(self) -> bool:
         """Whether the worker knows that this attempt may no longer write for its run."""
-        return (self.phase == "given_up" or self.ownership != "owned") and not self.completed
+        return (self.execution.phase == "given_up" or self.ownership != "owned") and not self.completed
 
     @property
     def plain(self) -> bool:
         """Whether the attempt has nothing to store or report besides its end."""
-        used = self.in_doubt or self.block or self.superseded or self.result or self.halt or self.stream
-        untouched = not used and self.commit != "confirmed" and self.ownership == "owned"
-        return untouched and self.pending is NOTHING and self.handler.limit is None
+        used = (
+            self.writes.in_doubt
+            or self.writes.block
+            or self.superseded
+            or self.output.result
+            or self.halt
+            or self.output.stream
+        )
+        untouched = not used and self.writes.commit != "confirmed" and self.ownership == "owned"
+        return untouched and self.writes.pending is NOTHING and self.handler.limit is None
 
     @property
     def inheritance(self) -> Inheritance | None:
@@ -367,4 +278,4 @@ class Attempt:
 
     def logged(self, end: End) -> End:
         """Returns the end with the attempt's log in its error, if it has both."""
-        return end._replace(error=with_log(end.error, self.log)) if end.error and self.log else end
+        return end._replace(error=with_log(end.error, self.execution.log)) if end.error and self.execution.log else end

@@ -24,7 +24,8 @@ from rota.workers.attempts import results
 from rota.workers.attempts.log_buffer import masked
 from rota.workers.attempts.tracebacks import traceback_of
 lazy from rota.sched.model.steps import Step
-lazy from rota.workers.attempts.attempt import Attempt, FailedStep
+lazy from rota.workers.attempts.attempt import Attempt
+lazy from rota.workers.attempts.parts import FailedStep
 
 OUTAGE = Retry(base=1.0, cap=60.0)
 """The backoff for handlers that fail because the store is unreachable or full. These failures cost no attempt."""
@@ -81,12 +82,12 @@ def judge(  # noqa: PLR0913
 
     random: a random number from [0, 1), for the backoff.
     elapsed: the duration of the attempt, in seconds.
-    step: what the error has to do with the run's steps. Default: `attempt.failed_step`.
+    step: what the error has to do with the run's steps. Default: `attempt.step_facts.failed_step`.
 
     A handler that returns normally has succeeded, even if a user has requested a cancel.
     """
-    end = _verdict(attempt, value, error, random, elapsed, step or attempt.failed_step)
-    if attempt.acted_outside and end.error and end.kind != "snooze":
+    end = _verdict(attempt, value, error, random, elapsed, step or attempt.step_facts.failed_step)
+    if attempt.step_facts.acted_outside and end.error and end.kind != "snooze":
         return end._replace(error=json.dumps(json.loads(end.error) | {ACTED_OUTSIDE: True}, ensure_ascii=False))
     return end
 
@@ -95,19 +96,19 @@ def _verdict(  # noqa: C901, PLR0911, PLR0913, PLR0917 - one for each kind of en
     attempt: Attempt, value: Any, error: BaseException | None, random: float, elapsed: float, step: FailedStep | None
 ) -> End:
     if attempt.completed:
-        return attempt.stored_end or attempt.end("succeeded")
+        return attempt.writes.stored_end or attempt.end("succeeded")
     if attempt.lingered:
         error = NoRetry(LINGERED).with_traceback(error.__traceback__ if error else None)
         return attempt.end("dead", LINGERED, error=describe(attempt.run.attempt, error))
     if attempt.halt:  # also if the handler has caught the exception
         return attempt.halt.end
-    if error is None and not (attempt.in_doubt or attempt.block):
+    if error is None and not (attempt.writes.in_doubt or attempt.writes.block):
         try:
             return success(attempt, value)
         except NoRetry as refusal:
             attempt.error = error = refusal
     if error is None:
-        error = unsure(attempt) if attempt.in_doubt else Refused(STILL_OPEN)
+        error = unsure(attempt) if attempt.writes.in_doubt else Refused(STILL_OPEN)
     error = cast("BaseException", verdict_in(error))
     if isinstance(error, Superseded):
         # The store rejects this too, unless the error had another cause. The note then makes the next attempt read its steps.
@@ -196,7 +197,7 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
         return (
             f"{summary}; code outside the steps has raised this while the handler was acting on {earlier}, beginning with "
             f"{then}.{retries} If you can mend the new error{'' if step.stored else ', and the first one comes again'}, "
-            f"{'' if attempt.acted_outside else 'a plain '}`{_redrive(attempt)}` continues after the last stored step, and repeats the code outside the steps. "
+            f"{'' if attempt.step_facts.acted_outside else 'a plain '}`{_redrive(attempt)}` continues after the last stored step, and repeats the code outside the steps. "
             f"If not, check what the handler has done. {UNDONE}{_or_repeat(attempt, step) if step.stored else ''}"
         )
     if step.name and not step.stored:
@@ -226,7 +227,7 @@ def _or_repeat(attempt: Attempt, step: FailedStep) -> str:
 
 
 def _redrive(attempt: Attempt) -> str:
-    return f"rota redrive {attempt.run.key}{' --still-wanted' * attempt.acted_outside}"
+    return f"rota redrive {attempt.run.key}{' --still-wanted' * attempt.step_facts.acted_outside}"
 
 
 def unsure(attempt: Attempt) -> Unreachable:
@@ -338,7 +339,7 @@ def _why_hopeless(error: BaseException) -> str | None:
 
 def success(attempt: Attempt, value: Any) -> End:
     """Returns the end of a successful attempt, with the result that the handler set or returned. Raises NoRetry if that cannot be stored."""
-    text = results.stored(attempt.handler.returns, value if attempt.result is None else attempt.result[0])
+    text = results.stored(attempt.handler.returns, value if attempt.output.result is None else attempt.output.result[0])
     return End(attempt.run.key, attempt.run.fence, "succeeded", None, text)
 
 
@@ -348,7 +349,7 @@ def cancelled_by(attempt: Attempt, error: Cancel) -> End:
 
 def _dropped(attempt: Attempt) -> str | None:
     """The entry that says which writes and jobs a requested cancel has discarded."""
-    what = " and ".join(attempt.dropped)
+    what = " and ".join(attempt.output.dropped)
     return entry(attempt.run.attempt, "Cancel", f"the cancel has discarded {what}") if what else None
 
 

@@ -77,7 +77,7 @@ class Slots:
             self._short.popleft()
         self._threshold.follow(len(self._short))
         spared = len(self.locked) + self.spared()
-        self._paced = [each for each in self._paced if not (each.started or each.ownership == "released")]
+        self._paced = [each for each in self._paced if not (each.execution.started or each.ownership == "released")]
         ahead = 0 if self._paced else len(self._short)
         return min(self._most(), max(0, self.concurrency + ahead + spared - len(self.running)))
 

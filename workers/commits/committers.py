@@ -88,7 +88,7 @@ class Committers:
 
     def put(self, attempt: Attempt, end: End) -> None:
         self.since[attempt] = None
-        self._bytes += attempt.pending.size
+        self._bytes += attempt.writes.pending.size
         self._waiting.append((attempt, end))
         self._filled.set()
 
@@ -129,7 +129,7 @@ class Committers:
                 self._single.put_nowait(entry)
             elif self._wanted(attempt):
                 group[end.key] = entry
-                number, size = number + len(attempt.pending), size + attempt.pending.size
+                number, size = number + len(attempt.writes.pending), size + attempt.writes.pending.size
         return list(group.values())
 
     def _split(self, group: list[Entry], failure: Failure) -> None:
@@ -180,7 +180,7 @@ class Committers:
 
     def _remove(self, attempt: Attempt) -> None:
         del self.since[attempt]
-        self._bytes -= attempt.pending.size
+        self._bytes -= attempt.writes.pending.size
 
     def _may_wait(self, attempt: Attempt, failure: Failure) -> bool:
         """Whether an attempt may try again. If not, it fails."""
@@ -188,7 +188,9 @@ class Committers:
             return False
         since = self.since[attempt] = self.since[attempt] or time.monotonic()
         now, timeout = time.monotonic(), attempt.timeout
-        stopped = attempt.cancelled or (timeout is not None and now > (attempt.started or attempt.began) + timeout)
+        stopped = attempt.cancelled or (
+            timeout is not None and now > (attempt.execution.started or attempt.began) + timeout
+        )
         if failure.may_repeat(attempt, since) and not (failure.contended and stopped):
             attempt.progress = _WAITS if failure.contended else attempt.progress
             return True

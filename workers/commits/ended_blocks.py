@@ -39,9 +39,9 @@ def roll_back(attempt: Attempt, error: BaseException, *, awaited: bool) -> SyncO
 
     Raises NoRetry for a `Snooze` or `Cancel` that has discarded something, unless a user has requested a cancel.
     """
-    block, verdict = attempt.block, verdict_in(error)
+    block, verdict = attempt.writes.block, verdict_in(error)
     ended = block is not None and block.ended
-    commits = ended and isinstance(verdict, Cancel) and (attempt.cancelled or not attempt.dropped)
+    commits = ended and isinstance(verdict, Cancel) and (attempt.cancelled or not attempt.output.dropped)
     if commits or isinstance(verdict, GeneratorExit):
         return
     asks = isinstance(verdict, Snooze | Cancel)
@@ -49,10 +49,10 @@ def roll_back(attempt: Attempt, error: BaseException, *, awaited: bool) -> SyncO
     if block and ended:
         yield block.finish(error, awaited=awaited)
     if asks or attempt.cancelled:
-        attempt.pending = NOTHING  # this runs again after the hooks
-    if asks and attempt.dropped and not attempt.cancelled:
+        attempt.writes.pending = NOTHING  # this runs again after the hooks
+    if asks and attempt.output.dropped and not attempt.cancelled:
         name, remedy = ("Snooze", _TO_SNOOZE) if isinstance(verdict, Snooze) else ("Cancel", _TO_CANCEL)
-        what = " and ".join(attempt.dropped)
+        what = " and ".join(attempt.output.dropped)
         raise NoRetry(f"{name} would discard {what}, so the run is dead: {remedy}") from error
 
 
@@ -62,16 +62,18 @@ def note_dropped(attempt: Attempt, error: BaseException, first_job: int = 0, und
     undone: those that a savepoint has discarded already, on the error's way out of the block.
     """
     if attempt.cancelled or isinstance(verdict_in(error), Snooze | Cancel):
-        ended = attempt.block is not None and attempt.block.ended
-        attempt.dropped += ("a transaction block that has written or locked",) * ended
-        attempt.dropped += attempt.pending.described(0, first_job) + undone
+        ended = attempt.writes.block is not None and attempt.writes.block.ended
+        attempt.output.dropped += ("a transaction block that has written or locked",) * ended
+        attempt.output.dropped += attempt.writes.pending.described(0, first_job) + undone
 
 
 def conclude(attempt: Attempt, value: Any, error: BaseException | None, *, awaited: bool) -> SyncOrAsync[None]:
     """Stores what the handler has left open, once it and its hooks have ended."""
     if error is not None:
         yield from roll_back(attempt, error, awaited=awaited)
-    elif attempt.steps and not attempt.block and (request := attempt.steps.last_request()):  # else the block makes it
+    elif (
+        attempt.steps and not attempt.writes.block and (request := attempt.steps.last_request())
+    ):  # else the block makes it
         yield from attempt.steps.pools.request(attempt, request, awaited=awaited)
     try:
         yield from _commit(attempt, value, error, awaited=awaited)
@@ -82,7 +84,7 @@ def conclude(attempt: Attempt, value: Any, error: BaseException | None, *, await
 
 def _commit(attempt: Attempt, value: Any, error: BaseException | None, *, awaited: bool) -> SyncOrAsync[None]:
     """Commits an ended block together with the run's outcome."""
-    if not (block := attempt.block) or not block.ended or isinstance(error, GeneratorExit):
+    if not (block := attempt.writes.block) or not block.ended or isinstance(error, GeneratorExit):
         return
     if attempt.halt or attempt.crashes:  # the handler may have caught the exception of a halt
         yield block.finish(Suspend(), awaited=awaited)

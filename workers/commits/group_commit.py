@@ -65,7 +65,7 @@ class Failure(NamedTuple):
 
 def commit(pools: Pools, group: Group, patience: Patience) -> Mapping[RunKey, Standing] | Failure:
     """Commits a group. Returns the runs whose end the store has rejected, with their current state."""
-    store, runs = pools.store, [(end, attempt.pending) for attempt, end in group]
+    store, runs = pools.store, [(end, attempt.writes.pending) for attempt, end in group]
     try:
         with pools.write_engine.connect() as connection, ExitStack() as afterwards:
             afterwards.callback(drop_if_changed, connection)
@@ -114,19 +114,19 @@ def end_alone(pools: Pools, attempt: Attempt, end: End, random: float) -> End:
 
     `end` is what `judge` returned for the handler. If the writes fail, `attempt.error` has their error.
     """
-    if end.kind != "succeeded" or not attempt.pending:
+    if end.kind != "succeeded" or not attempt.writes.pending:
         return end
     end, began, in_doubt = end._replace(waits=True), time.monotonic(), False
     while True:
-        waited, attempt.commit = time.monotonic() - began, "sent"
+        waited, attempt.writes.commit = time.monotonic() - began, "sent"
         outcome = commit(pools, [(attempt, end)], Patience(lock_seconds(waited), WAIT_SECONDS))
         if not isinstance(outcome, Failure):
             if not outcome or (in_doubt and outcome[end.key].state is None):
-                attempt.commit = "confirmed"
+                attempt.writes.commit = "confirmed"
                 return end
             outcome, in_doubt = Failure(superseded(attempt)), False
         in_doubt = in_doubt or (outcome.away and not outcome.at_limit)
-        attempt.commit = "sent" if in_doubt else "none"
+        attempt.writes.commit = "sent" if in_doubt else "none"
         if not outcome.may_repeat(attempt, began):
             attempt.error = outcome.error
             return judge(attempt, None, outcome.error, random, time.monotonic() - attempt.began)

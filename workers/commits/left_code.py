@@ -43,7 +43,9 @@ def outlast(
     attempt: Attempt, pools: Pools, *, failed: bool = False, awaited: bool = False, error: str | None = None
 ) -> SyncOrAsync[None]:
     """Waits as `DeferredEnds` does, where the handler's own process stores the outcome, or passes it to a worker."""
-    for turn in takewhile(lambda _: attempt.work and left_by(attempt) and not attempt.lingered, count()):
+    for turn in takewhile(
+        lambda _: attempt.execution.unfinished and left_by(attempt) and not attempt.lingered, count()
+    ):
         # The first pause is short, because a task that the handler has just cancelled ends at once.
         yield (asyncio.sleep if awaited else time.sleep)(0.1 if turn else 0.001)
         with suppress(RotaError):

@@ -53,20 +53,20 @@ class StepCommits:
         """Set once as many are waiting again."""
 
     def store(self, attempt: Attempt, end: End) -> bool:
-        """Commits a step with its writes and jobs (`attempt.pending`). Returns False if the step was already stored.
+        """Commits a step with its writes and jobs (`attempt.writes.pending`). Returns False if the step was already stored.
 
         Raises the error of its writes, or Superseded if the attempt no longer owns its run.
         """
         began, outcome = time.monotonic(), self._in_group(_Waiting(attempt, end))
         alone = False
         while isinstance(outcome, Failure):
-            attempt.in_doubt |= outcome.away and not outcome.at_limit
+            attempt.writes.in_doubt |= outcome.away and not outcome.at_limit
             if alone and (attempt.cancelled or attempt.lost or not outcome.may_repeat(attempt, began)):
                 raise outcome.error
             patience = Patience(lock_seconds(time.monotonic() - began), WAIT_SECONDS)
             time.sleep(patience.lock / 4 * alone)
             outcome, alone = commit(self._pools, [(attempt, end)], patience), True
-        attempt.in_doubt = False
+        attempt.writes.in_doubt = False
         if (standing := outcome.get(end.key)) and (standing.state, standing.fence) != ("running", end.fence):
             raise superseded(attempt)
         return standing is None
@@ -111,6 +111,6 @@ class StepCommits:
         number = size = 0
         for each in self._line.copy():
             if number < 2 * MOST_WRITES and size < 2 * MOST_BYTES and group.setdefault(each.end.key, each) is each:
-                number += len(each.attempt.pending)
-                size += each.attempt.pending.size + len(each.end.result or "")
+                number += len(each.attempt.writes.pending)
+                size += each.attempt.writes.pending.size + len(each.end.result or "")
         return list(group.values())

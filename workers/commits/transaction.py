@@ -53,7 +53,7 @@ class HandlerTransaction(Joined):
     then only `ended`, and whoever has called the handler or the step calls `finish` (`ended_blocks.py`). A *later block*
     continues an ended one, under a savepoint.
 
-    Until then, `attempt.block` refers to this object, so that calls of `ctx` join the transaction. A subclass for the
+    Until then, `attempt.writes.block` refers to this object, so that calls of `ctx` join the transaction. A subclass for the
     connection of a framework replaces the methods under "The connection".
     """
 
@@ -84,7 +84,7 @@ class HandlerTransaction(Joined):
 
     async def __aenter__(self) -> Any:
         self.is_async, step = True, self._attempt.step
-        if not self._attempt.awaited and (step is not None or self._checkpoint is None):
+        if not self._attempt.writes.awaited and (step is not None or self._checkpoint is None):
             who, remedy = ("the handler", "make the handler `async def`")
             if step is not None:
                 who, remedy = f"step {step!r}", "give an `async def` function to `await ctx.astep`"
@@ -176,19 +176,22 @@ class HandlerTransaction(Joined):
     def _open(self) -> SyncOrAsync[Any]:
         """Begins the transaction, and returns the connection for the handler."""
         attempt = self._attempt
-        if self._checkpoint is not None and attempt.steps and attempt.step is None and not attempt.block:
+        if self._checkpoint is not None and attempt.steps and attempt.step is None and not attempt.writes.block:
             yield from attempt.steps.before_checkpoint(awaited=self.is_async)
             attempt.steps.note_effect(stores=True, by="portion")
         with ATTEMPT_LOCK:
             refuse_if_over(attempt, self.pools)
-            if (first := cast("HandlerTransaction | None", attempt.block)) is not None:
+            if (first := cast("HandlerTransaction | None", attempt.writes.block)) is not None:
                 first.admit(self)
             else:
                 if self._checkpoint is not None:
                     refuse_checkpoint_if_pending(attempt)
-                attempt.block, self._before = self, (attempt.result, attempt.checkpoint, attempt.pending)
+                attempt.writes.block, self._before = (
+                    self,
+                    (attempt.output.result, attempt.writes.checkpoint, attempt.writes.pending),
+                )
                 if self._checkpoint is not None:
-                    attempt.pending = NOTHING
+                    attempt.writes.pending = NOTHING
         self._first = first or self
         return (yield from first.open_later() if first else self._open_first())
 
@@ -200,8 +203,8 @@ class HandlerTransaction(Joined):
             yield from self._write_pending()
             self._takes_calls = True
             _INSIDE.set(self._entry)
-            if attempt.joins_block and not self.is_async:
-                attempt.joins_block(self._endings)
+            if attempt.execution.joins_block and not self.is_async:
+                attempt.execution.joins_block(self._endings)
         except BaseException as error:
             yield from self._close(error)
             raise
@@ -222,21 +225,24 @@ class HandlerTransaction(Joined):
 
         They may have to wait for a lock, so they come before the statement that locks the run.
         """
-        if pending := self._attempt.pending:
+        if pending := self._attempt.writes.pending:
             self.traces.busy |= bool(pending.writes)
-            self._attempt.pending = of_jobs([*pending.jobs], {**pending.known}) or NOTHING
+            self._attempt.writes.pending = of_jobs([*pending.jobs], {**pending.known}) or NOTHING
             yield self._execute([pending.writes])
 
     def _mark(self) -> Callable[[], None]:
         """Returns a function that undoes the calls of `ctx` from now on."""
         attempt = self._attempt
-        values, extent = (attempt.result, attempt.checkpoint, self._checkpoint), attempt.pending.extent
+        values, extent = (
+            (attempt.output.result, attempt.writes.checkpoint, self._checkpoint),
+            attempt.writes.pending.extent,
+        )
 
         def undo() -> None:
             if self._takes_calls:
-                attempt.result, attempt.checkpoint, self._checkpoint = values
-                self._undone += attempt.pending.described(*extent[:2])
-                attempt.pending = attempt.pending.up_to(extent)
+                attempt.output.result, attempt.writes.checkpoint, self._checkpoint = values
+                self._undone += attempt.writes.pending.described(*extent[:2])
+                attempt.writes.pending = attempt.writes.pending.up_to(extent)
 
         return undo
 
@@ -271,12 +277,12 @@ class HandlerTransaction(Joined):
         with ATTEMPT_LOCK:
             if not idle or self._has_calls() or self._is_left:  # a thread of the block may have made a call meanwhile
                 return False
-            self._takes_calls, self._before = False, (attempt.result, attempt.checkpoint, NOTHING)
+            self._takes_calls, self._before = False, (attempt.output.result, attempt.writes.checkpoint, NOTHING)
         return True
 
     def _has_calls(self) -> bool:
         """Whether something waits for the block's commit, of which the database knows nothing."""
-        return bool(self._attempt.pending) or self._attempt.checkpoint != self._before[1]
+        return bool(self._attempt.writes.pending) or self._attempt.writes.checkpoint != self._before[1]
 
     @property
     def _is_left(self) -> bool:
@@ -310,7 +316,7 @@ class HandlerTransaction(Joined):
             )
         if later._raw:
             self._check_raw()
-        self._later = _Later(ExitStack(), (attempt.result, attempt.checkpoint, attempt.pending))
+        self._later = _Later(ExitStack(), (attempt.output.result, attempt.writes.checkpoint, attempt.writes.pending))
         self.ended, self._entry, self._raw, self._undone = False, object(), later._raw, ()
         WATCH.get().since.pop(self._linger, None)
 
@@ -354,7 +360,7 @@ class HandlerTransaction(Joined):
         finally:
             with ATTEMPT_LOCK:
                 if error is not None:
-                    attempt.result, attempt.checkpoint, attempt.pending = before
+                    attempt.output.result, attempt.writes.checkpoint, attempt.writes.pending = before
                 self.ended, self._later, is_left = True, None, self._is_left
                 WATCH.get().add(self._linger)
             if is_left:
@@ -399,15 +405,15 @@ class HandlerTransaction(Joined):
                 finally:
                     self._takes_calls = False
                     if last and error is None:
-                        attempt.commit = "sent"
+                        attempt.writes.commit = "sent"
                     if self._connection is not None:
                         yield self._in_sync(lambda _: self._endings.__exit__(*_details(error)))
             committed = error is None
         except BaseException as raised:
             if error is None and _is_refusal(raised):
-                attempt.commit = "none" if last else attempt.commit
+                attempt.writes.commit = "none" if last else attempt.writes.commit
             elif error is None and end and not last:
-                attempt.in_doubt = True
+                attempt.writes.in_doubt = True
             raise
         finally:
             self._record_end(end if committed else None)
@@ -432,27 +438,27 @@ class HandlerTransaction(Joined):
         yield from self._write_pending()
         if attempt.step is None and attempt.steps:
             attempt.steps.before_effect()
-        if stream := attempt.stream:
+        if stream := attempt.output.stream:
             if end.kind == "checkpoint":
                 stream.mark_checkpoint(attempt.step, end.result)
             yield from stream.store_with(self.drive, awaited=self.is_async)
         of_step = attempt.step is not None and end.kind == "checkpoint"
         settle = cast("Any", attempt).keep_checkpoint(end.result) if of_step else store.settle([end])
-        runs = [(end, attempt.pending)]
+        runs = [(end, attempt.writes.pending)]
         if (yield from hand_over(store, runs, lambda _: self.drive(settle), self._execute, self.drive)):
             raise superseded(attempt)
 
     def _record_end(self, committed: End | None) -> None:
         attempt = self._attempt
         if committed is None:
-            attempt.result, attempt.checkpoint, attempt.pending = self._before
+            attempt.output.result, attempt.writes.checkpoint, attempt.writes.pending = self._before
         elif committed.kind == "checkpoint":
-            attempt.checkpoint = committed.result
-            attempt.pending = NOTHING if self._checkpoint is None else self._before[2]
-            attempt.acted |= attempt.step is None
+            attempt.writes.checkpoint = committed.result
+            attempt.writes.pending = NOTHING if self._checkpoint is None else self._before[2]
+            attempt.step_facts.acted |= attempt.step is None
         else:
-            attempt.stored_end, attempt.commit, attempt.pending = committed, "confirmed", NOTHING
-        attempt.block = None
+            attempt.writes.stored_end, attempt.writes.commit, attempt.writes.pending = committed, "confirmed", NOTHING
+        attempt.writes.block = None
 
     def _committed(self) -> None:
         """A hook for subclasses. It is called after the commit, when the attempt has recorded it."""
@@ -554,20 +560,20 @@ def refuse_if_over(attempt: Attempt, pools: Pools) -> None:
         raise FinalRefusal(LINGERED)
     if attempt.lost:
         raise superseded(attempt)
-    if attempt.over or attempt.completed or attempt.closed:
+    if attempt.over or attempt.completed or attempt.execution.closed:
         raise Refused(
             f"the handler of run {attempt.run.key} has ended, so this call cannot commit with it: "
-            f"{attempt.closed or 'let the handler wait for its threads and tasks'}"
+            f"{attempt.execution.closed or 'let the handler wait for its threads and tasks'}"
         )
-    if attempt.in_doubt:
+    if attempt.writes.in_doubt:
         raise unsure(attempt)
 
 
 def use_checkpoint(attempt: Attempt) -> int:
     """Notes that the handler's path may depend on its checkpoint from here on. Returns how many jobs were pending before that."""
-    if attempt.early_jobs is None:
-        attempt.early_jobs = len(attempt.pending.jobs)
-    return attempt.early_jobs
+    if attempt.writes.early_jobs is None:
+        attempt.writes.early_jobs = len(attempt.writes.pending.jobs)
+    return attempt.writes.early_jobs
 
 
 def refuse_checkpoint_if_pending(attempt: Attempt) -> None:
@@ -575,7 +581,7 @@ def refuse_checkpoint_if_pending(attempt: Attempt) -> None:
 
     Each attempt records the jobs that come before its first use of the checkpoint. So those can wait for the completion.
     """
-    if len(attempt.pending.jobs) > use_checkpoint(attempt) or attempt.pending.writes:
+    if len(attempt.writes.pending.jobs) > use_checkpoint(attempt) or attempt.writes.pending.writes:
         raise FinalRefusal(
             f"run {attempt.run.key} stores a checkpoint while a ctx.write, ctx.follow or ctx.add_members is pending, which a retry "
             "would repeat or skip: move that call into `with ctx.transaction(checkpoint=...)`, or below the last checkpoint"

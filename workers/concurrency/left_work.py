@@ -71,8 +71,8 @@ def current_attempt(variables: Context | None = None) -> Attempt | None:
 def count(work: Unfinished, attempt: Attempt | None, call: PoolCall | None = None) -> None:
     """Counts a call or task for an attempt, until it is done."""
     if attempt is not None:
-        attempt.work[work] = call
-        forget = partial(_forget, attempt.work)
+        attempt.execution.unfinished[work] = call
+        forget = partial(_forget, attempt.execution.unfinished)
         if isinstance(work, Future):
             work.add_done_callback(forget)
         else:
@@ -85,7 +85,7 @@ def _forget(known: dict[Unfinished, Any], work: Unfinished) -> None:
 
 def left_by(attempt: Attempt) -> list[Unfinished]:
     """The calls and tasks for which the end of an attempt still has to wait. The time for its tasks begins with the first question."""
-    left = [work for work in attempt.work.copy() if not work.done()]
+    left = [work for work in attempt.execution.unfinished.copy() if not work.done()]
     calls: list[Unfinished] = [work for work in left if isinstance(work, Future)]
     asker = asyncio.current_task() if running_loop() else None
     tasks = [
@@ -93,12 +93,14 @@ def left_by(attempt: Attempt) -> list[Unfinished]:
     ]
     if not tasks or attempt.only_sleeps:
         return calls
-    seconds = AFTER_FAILURE if attempt.phase in {"raised", "given_up"} and not attempt.asleep else AFTER_SUCCESS
-    attempt.waits_since = attempt.waits_since or time.monotonic()
-    if time.monotonic() < attempt.waits_since + seconds:
+    seconds = (
+        AFTER_FAILURE if attempt.execution.phase in {"raised", "given_up"} and not attempt.asleep else AFTER_SUCCESS
+    )
+    attempt.execution.waits_since = attempt.execution.waits_since or time.monotonic()
+    if time.monotonic() < attempt.execution.waits_since + seconds:
         return [*calls, *tasks]
     for task in tasks:
-        _forget(attempt.work, task)
+        _forget(attempt.execution.unfinished, task)
     log.warning(_GOES_ON, attempt.run.key, names_of(tasks), duration_text(seconds))
     return calls
 
@@ -113,7 +115,7 @@ def names_of(left: Collection[Unfinished]) -> str:
 
 def pool_works(attempt: Attempt, parked: Collection[int]) -> bool:
     """Whether a pool runs a call of an attempt, or is about to. The threads that are `parked` do not count."""
-    calls = [call for future, call in attempt.work.copy().items() if call and not future.done()]
+    calls = [call for future, call in attempt.execution.unfinished.copy().items() if call and not future.done()]
     busy = Counter(call.pool for call in calls if call.thread)
     return any(call.thread not in parked if call.thread else busy[call.pool] < call.room for call in calls)
 

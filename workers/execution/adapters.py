@@ -81,7 +81,7 @@ class AdaptedRun:
 
     def join_blocks(self, submit: Callable[[ExitStack], None]) -> None:
         """Makes each sync block of the handler begin with a call of `submit` (`Attempt.joins_block`)."""
-        self.attempt.joins_block = submit
+        self.attempt.execution.joins_block = submit
 
     def commit(self, checkpoint: str, first: Callable[[], None]) -> None:
         """Commits the handler's ended block, its pending writes and the requests of `first`, together with a checkpoint.
@@ -89,13 +89,13 @@ class AdaptedRun:
         The run is not completed, so the adapter can still finish its own work, in this attempt or the next.
         """
         attempt = self.attempt
-        closed, attempt.closed = attempt.closed, None
+        closed, attempt.execution.closed = attempt.execution.closed, None
         try:
-            if attempt.block is None:
+            if attempt.writes.block is None:
                 (opened := self._ctx.transaction()).traces.busy = True  # so it stays open
                 with opened:
                     pass
-            block: Any = attempt.block
+            block: Any = attempt.writes.block
             try:
                 first()
             except BaseException as error:
@@ -103,7 +103,7 @@ class AdaptedRun:
                 raise
             block.finish(attempt.end("checkpoint", result=checkpoint, waits=True), awaited=False)
         finally:
-            attempt.closed = closed
+            attempt.execution.closed = closed
 
     def roll_back(self, error: BaseException) -> None:
         """Rolls back the handler's ended block, as the worker would if the handler raised `error` now."""
@@ -112,9 +112,9 @@ class AdaptedRun:
     async def discard_writes(self) -> None:
         """Discards what the function of an async step has not committed, although the step will have a result."""
         await run_awaited(roll_back(self.attempt, Suspend(), awaited=True))
-        self.attempt.pending = NOTHING
+        self.attempt.writes.pending = NOTHING
 
     def close(self, remedy: str) -> None:
         """Discards what the handler has not committed, and refuses its further writes and blocks."""
         self.roll_back(Suspend())
-        self.attempt.pending, self.attempt.closed = NOTHING, remedy
+        self.attempt.writes.pending, self.attempt.execution.closed = NOTHING, remedy

@@ -59,7 +59,7 @@ class WorkerHeartbeat(Heartbeat):
         """
         cause, returns = blocker(), []
         for attempt in list(self._running.values()):
-            if attempt.started and not attempt.handler.repeatable:
+            if attempt.execution.started and not attempt.handler.repeatable:
                 continue  # it has to count as lost, so that the next worker does not start it again
             number, why = attempt.run.attempt, "its worker exited because the event loop was blocked"
             error = entry(number, "WorkerStopped", why)

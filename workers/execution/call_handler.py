@@ -91,7 +91,7 @@ def _call(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
             run_now(cast("Any", ctx)._resume_stream(awaited=False))  # noqa: SLF001 - it is no part of `Context`
         if not (handler.hooks or tracing.on() or "asgiref.sync" in sys.modules):
             return _concluded(attempt, partial(_invoke, ctx, attempt, arguments))
-        with RunThread().for_asgiref(), _span(ctx, attempt) as attempt.span:
+        with RunThread().for_asgiref(), _span(ctx, attempt) as attempt.execution.span:
             return _concluded(attempt, partial(_in_hooks, ctx, attempt, arguments))
 
 
@@ -99,7 +99,7 @@ async def _acall(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> A
     handler = attempt.handler
     if (inherited := attempt.inheritance) is not INHERITANCE.get():
         INHERITANCE.set(inherited)  # the variables are this run's own
-    attempt.awaited = True
+    attempt.writes.awaited = True
     with CURRENT.set(ctx):
         if attempt.policy.clean_up:
             await run_awaited(clean_up.prepare(attempt, cast("Any", ctx)._pools, arguments, awaited=True))  # noqa: SLF001 - as in `_call`
@@ -107,7 +107,7 @@ async def _acall(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> A
             await run_awaited(cast("Any", ctx)._resume_stream(awaited=True))  # noqa: SLF001 - as above
         if not (handler.hooks or tracing.on() or "asgiref.sync" in sys.modules):
             return await _aconcluded(attempt, _ainvoke(attempt, handler.invoke, ctx, arguments))
-        with _thread().for_asgiref(), _span(ctx, attempt) as attempt.span:
+        with _thread().for_asgiref(), _span(ctx, attempt) as attempt.execution.span:
             return await _aconcluded(attempt, _in_async_hooks(ctx, attempt, arguments))
 
 
@@ -136,16 +136,18 @@ def _concluded(attempt: Attempt, invoke: Callable[[], Any]) -> Any:
             snoozes()
         raise
     else:
-        if attempt.block or attempt.steps:
+        if attempt.writes.block or attempt.steps:
             _conclude(attempt, value, None)
         return value
     finally:
-        if attempt.spending and not attempt.block:  # an open block has SQLite's lock
-            run_now(attempt.spending.wait(awaited=False))
+        if attempt.output.spending and not attempt.writes.block:  # an open block has SQLite's lock
+            run_now(attempt.output.spending.wait(awaited=False))
 
 
 def _conclude(attempt: Attempt, value: Any, error: BaseException | None) -> None:
-    if attempt.block and attempt.block.ended and attempt.block.is_async:  # the handler has returned a coroutine
+    if (
+        attempt.writes.block and attempt.writes.block.ended and attempt.writes.block.is_async
+    ):  # the handler has returned a coroutine
         _WAIT.get()(attempt, run_awaited(conclude(attempt, value, error, awaited=True)))
     else:
         run_now(conclude(attempt, value, error, awaited=False))
@@ -160,12 +162,12 @@ async def _aconcluded(attempt: Attempt, invoked: Coroutine[Any, Any, Any]) -> An
             await to_thread(snoozes)
         raise
     else:
-        if attempt.block or attempt.steps:
+        if attempt.writes.block or attempt.steps:
             await run_awaited(conclude(attempt, value, None, awaited=True))
         return value
     finally:
-        if attempt.spending and not (attempt.block or isinstance(sys.exception(), GeneratorExit)):
-            await run_awaited(attempt.spending.wait(awaited=True))
+        if attempt.output.spending and not (attempt.writes.block or isinstance(sys.exception(), GeneratorExit)):
+            await run_awaited(attempt.output.spending.wait(awaited=True))
 
 
 def _snoozes(attempt: Attempt, error: BaseException) -> Callable[[], None] | None:
@@ -203,7 +205,7 @@ def _check_return(attempt: Attempt) -> None:
 
 
 async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> Any:
-    may_step = attempt.shared_call is None and isinstance(get_running_loop(), Routing)
+    may_step = attempt.execution.shared_call is None and isinstance(get_running_loop(), Routing)
     depth, queue = forks.depth, RunQueue(attempt) if may_step else None
     try:
         try:
@@ -258,7 +260,7 @@ def _lengthen(cancel: BaseException, of_step: BaseException | None) -> None:
 
 
 async def _continue_in_loop(attempt: Attempt, value: Any) -> Any:
-    attempt.awaited = True
+    attempt.writes.awaited = True
     with _thread().for_asgiref():
         return await _ainvoke(attempt, lambda: value)
 
@@ -270,7 +272,7 @@ def _thread() -> RunThread:
 def _failed(attempt: Attempt, depth: int, error: BaseException) -> None:
     """Saves the context variables for the error's log line, before the hooks reset the variables that they have set."""
     _keep_forks_in(depth, error)
-    attempt.variables = copy_context()
+    attempt.execution.variables = copy_context()
 
 
 def _keep_forks_in(depth: int, error: BaseException | None = None) -> None:

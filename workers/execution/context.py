@@ -70,7 +70,8 @@ lazy from rota.sched.node.heartbeat import Lease
 lazy from rota.sched.store.common.needs.waiters import EdgeKey
 lazy from rota.sched.store.common.wrong_connection import driver_of
 lazy from rota.sched.store.protocol import Store
-lazy from rota.workers.attempts.attempt import Attempt, Block
+lazy from rota.workers.attempts.attempt import Attempt
+lazy from rota.workers.attempts.parts import Block
 lazy from rota.workers.commits.connection_pools import Pools
 
 _TOO_LATE = (
@@ -107,7 +108,7 @@ class RunContext(CallingRun, SharingRun):
         self.is_catchup, self.missed = run.catchup, run.missed
         self.attempt, self.fence = run.attempt, run.fence
         self.deadline = None if timeout is None else datetime.now(UTC) + timedelta(seconds=timeout)
-        self._limit = math.inf if timeout is None else (attempt.started or time.monotonic()) + timeout
+        self._limit = math.inf if timeout is None else (attempt.execution.started or time.monotonic()) + timeout
         """The deadline on the monotonic clock. `cancelled` uses it, because the clock of `deadline` can jump."""
         self._thread = threading.get_ident()
         self._callers_error = sys.exception()
@@ -166,9 +167,9 @@ class RunContext(CallingRun, SharingRun):
         return call_handler.call(self, self._whole)
 
     def _join_call(self, args: dict[str, Any]) -> Any:
-        if self._whole.shared_call is None:  # it runs alone, in a process
+        if self._whole.execution.shared_call is None:  # it runs alone, in a process
             SharedCall(self._whole.handler, self._whole).add(self._whole)
-        return self._whole.shared_call.join(self._whole, args)
+        return self._whole.execution.shared_call.join(self._whole, args)
 
     @property
     def cancelled(self) -> bool:
@@ -189,12 +190,12 @@ class RunContext(CallingRun, SharingRun):
             self._record(writes.of_statement(statement, parameters, self._pools.write_engine.dialect))
 
     def follow(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> None:
-        shared = graph({**self._attempt.pending.known})
+        shared = graph({**self._attempt.writes.pending.known})
         job = self._inheriting(shared.waiter, call, Once() if when is None else when, options)
         self._record(writes.of_jobs([job], shared.known))
 
     def add_members(self, items: Iterable[Submittable]) -> None:
-        shared = graph({**self._attempt.pending.known})
+        shared = graph({**self._attempt.writes.pending.known})
         jobs = self._inheriting(new_jobs, items, shared)
         if len(jobs) > MOST_WRITES:
             remedy = "add one member that has the others as its needs"
@@ -308,19 +309,19 @@ class RunContext(CallingRun, SharingRun):
         return self._pools.client_line.call_in_line(self._attempt, call, awaited=awaited)
 
     def _record(self, more: Pending) -> None:
-        self._add(more) if self._attempt.block else default.on_commit(self, partial(self._add, more))
+        self._add(more) if self._attempt.writes.block else default.on_commit(self, partial(self._add, more))
 
     def _add(self, more: Pending) -> None:
         with ATTEMPT_LOCK:
             self._check_in_time()
             self._note_successors(more.jobs)
             if more.writes or more.jobs:
-                self._attempt.pending = self._attempt.pending.add(more)
+                self._attempt.writes.pending = self._attempt.writes.pending.add(more)
         self._check_in_time()  # another thread may have taken the pending writes meanwhile
 
     def _check_in_time(self) -> None:
         refuse_if_over(self._attempt, self._pools)
-        if block := self._attempt.block:
+        if block := self._attempt.writes.block:
             block.check_inside()
 
     def transaction(self, *, raw: bool = False, checkpoint: Any = ...) -> Any:
@@ -336,7 +337,7 @@ class RunContext(CallingRun, SharingRun):
             results.stored(self._attempt.handler.returns, value)
         except NoRetry as error:
             raise UsageError(f"ctx.result got {quoted(value)}, but {error}") from None
-        self._attempt.result = (value,)
+        self._attempt.output.result = (value,)
 
     def submit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
         return run_now(self._submit([self._job(call, when, options)], awaited=False))[0]
@@ -366,7 +367,7 @@ class RunContext(CallingRun, SharingRun):
         refs: list[JobRef] = []
         if awaited and self._own_steps:
             yield asyncio.sleep(0)  # so that `sys.exception()` is right, as in `Steps._find`
-        joined = self._attempt.block or default.open_transaction(self)
+        joined = self._attempt.writes.block or default.open_transaction(self)
         with self._submitting(self._pools.store, jobs, joined) as request:
             if joined is None:
                 for batch in in_batches(jobs):
@@ -378,7 +379,11 @@ class RunContext(CallingRun, SharingRun):
 
     def _block_on(self, store: Store) -> Block | None:
         """The open block that the requests of a `Client` join, as those of `ctx` do."""
-        return block if (block := self._attempt.block) and default.is_store_of(self, store, self._pools.store) else None
+        return (
+            block
+            if (block := self._attempt.writes.block) and default.is_store_of(self, store, self._pools.store)
+            else None
+        )
 
     @contextmanager
     def _submitting(
@@ -387,7 +392,7 @@ class RunContext(CallingRun, SharingRun):
         """Surrounds each submit of the handler, through `ctx` or any `Client`. Returns a function that makes the request for a batch."""
         attempt, in_block = self._attempt, self._is_of_block(connection)
         own = in_block or (connection is None and default.is_store_of(self, store, self._pools.store))
-        if own and not in_block and attempt.pending.writes and not attempt.over:
+        if own and not in_block and attempt.writes.pending.writes and not attempt.over:
             raise Refused(
                 f"the job would be stored before the pending writes of run {attempt.run.key}: "
                 "use ctx.follow, which stores it together with them, or submit it first"
@@ -442,7 +447,7 @@ class RunContext(CallingRun, SharingRun):
             self._check_in_time()
         if not self._is_of_block(connection):
             self._check_path()
-            self._whole.acted |= self._attempt.step is None
+            self._whole.step_facts.acted |= self._attempt.step is None
 
     def _check_path(self, what: str = OUTSIDE) -> None:
         """Comes before an effect that no step can follow, so a resume has to be at the end of its stored path."""
@@ -462,7 +467,9 @@ class RunContext(CallingRun, SharingRun):
             raise self._steps.refuse(NoRetry(why))
         if attempt.step is not None or attempt.completed or call_handler.IN_HOOK.get():
             return
-        if (attempt.lost or attempt.halt or attempt.phase == "raised") and (self._own_steps or attempt.run.has_steps):
+        if (attempt.lost or attempt.halt or attempt.execution.phase == "raised") and (
+            self._own_steps or attempt.run.has_steps
+        ):
             self._check_late_effect()
         if attempt.over or attempt.halt:
             return
@@ -470,7 +477,9 @@ class RunContext(CallingRun, SharingRun):
         if self._own_steps:
             locks_all = connection is not None and self._pools.store.dialect == "sqlite"
             joins = self._is_of_block(connection)
-            self._own_steps.note_effect(stores=not (attempt.block or locks_all), by="block" if joins else "itself")
+            self._own_steps.note_effect(
+                stores=not (attempt.writes.block or locks_all), by="block" if joins else "itself"
+            )
 
     def _check_late_effect(self) -> None:
         """Refuses a change by an attempt that has to end, because the next attempt would know nothing of it.
@@ -481,14 +490,14 @@ class RunContext(CallingRun, SharingRun):
         attempt, task = self._attempt, running_loop() and asyncio.current_task()
         is_left = attempt.over and bool(task) and sys.exception() is None
         refuses = not is_left and bool(attempt.lost or (attempt.halt and (task or handled_error() is not None)))
-        if (refuses or is_left) and (warning := _TOO_LATE if refuses else _LEFT_TASK) not in attempt.warned:
-            attempt.warned += (warning,)
+        if (refuses or is_left) and (warning := _TOO_LATE if refuses else _LEFT_TASK) not in attempt.output.warned:
+            attempt.output.warned += (warning,)
             log.warning(warning, attempt.run.key)
         if refuses:
             refuse_if_over(attempt, self._pools)
 
     def _is_of_block(self, connection: object) -> bool:
-        if connection is None or not (block := self._attempt.block):
+        if connection is None or not (block := self._attempt.writes.block):
             return False
         return connection is block or driver_of(connection) is driver_of(block.connection)
 
@@ -499,7 +508,7 @@ class RunContext(CallingRun, SharingRun):
 
         def queries() -> Queries[T]:
             holds = yield from self._pools.store.holds(attempt.run.key, attempt.run.fence)
-            succeeded = attempt.phase == "returned" or self._whole.commit != "none"
+            succeeded = attempt.execution.phase == "returned" or self._whole.writes.commit != "none"
             if not (holds or succeeded):
                 raise superseded(attempt)
             return (yield from txn.queries())
@@ -526,8 +535,8 @@ class RunContext(CallingRun, SharingRun):
             return
         with ATTEMPT_LOCK:
             pools.spend_writer = pools.spend_writer or spending.SpendWriter(pools)
-            attempt.spending = attempt.spending or spending.Spending(attempt, pools.spend_writer)
-        attempt.spending.add(limit.name, attempt.key_in(limit), amount)
+            attempt.output.spending = attempt.output.spending or spending.Spending(attempt, pools.spend_writer)
+        attempt.output.spending.add(limit.name, attempt.key_in(limit), amount)
 
     def _is_replayed(self) -> bool:
         """Whether the caller is outside the steps, at a place from which an earlier attempt has gone on to a step or wait."""
@@ -544,14 +553,14 @@ class RunContext(CallingRun, SharingRun):
         attempt = self._whole
         if self._pools.forked:
             refuse_if_over(attempt, self._pools)
-        if attempt.stream is None:
+        if attempt.output.stream is None:
             if attempt.handler.hosted:
                 raise UsageError("a task of another framework has no stream: write a Rota handler, and submit it")
             stream = self._new_stream()
             with ATTEMPT_LOCK:
-                attempt.stream = attempt.stream or stream
+                attempt.output.stream = attempt.output.stream or stream
         try:
-            attempt.stream.emit(self._attempt, value)
+            attempt.output.stream.emit(self._attempt, value)
         except StreamFullError as error:  # a handler that caught it would succeed with values missing
             self._steps.refuse(error)
             raise
@@ -567,7 +576,7 @@ class RunContext(CallingRun, SharingRun):
         if attempt.run.has_steps:
             yield from self._steps.read(StepCall(OUTSIDE, awaited=awaited))
         yield from stream.resume(self._steps.journal if attempt.run.has_steps else Journal(), awaited=awaited)
-        attempt.stream = stream
+        attempt.output.stream = stream
 
     def checkpoint(self, value: Any) -> None:
         run_now(self._checkpoint(value, awaited=False))
@@ -578,22 +587,24 @@ class RunContext(CallingRun, SharingRun):
     @property
     def last_checkpoint(self) -> Any:
         use_checkpoint(self._attempt)
-        return None if self._attempt.checkpoint is None else json.loads(self._attempt.checkpoint)
+        return None if self._attempt.writes.checkpoint is None else json.loads(self._attempt.writes.checkpoint)
 
     def _checkpoint(self, value: Any, *, awaited: bool) -> SyncOrAsync[None]:
         attempt, text = self._attempt, results.checkpoint(value)
         self._check_in_time()
-        if block := attempt.block:  # a rollback has to undo the checkpoint, and after the commit no attempt reads it
+        if (
+            block := attempt.writes.block
+        ):  # a rollback has to undo the checkpoint, and after the commit no attempt reads it
             block.replace_checkpoint(text)
         elif not attempt.is_trial:
             refuse_checkpoint_if_pending(attempt)
             if attempt.step is None and (self._own_steps or attempt.run.has_steps):
                 yield from self._steps.before_checkpoint(awaited=awaited)
-            if stream := attempt.stream:
+            if stream := attempt.output.stream:
                 stream.mark_checkpoint(attempt.step, text)
                 yield from stream.wait(awaited=awaited)
             end = attempt.end("checkpoint", result=text, waits=True)
             settle = self._pools.store.settle([end]) if attempt.step is None else attempt.keep_checkpoint(text)
             if (yield from self._request(settle, awaited=awaited)):
                 raise superseded(attempt)
-        attempt.checkpoint = text
+        attempt.writes.checkpoint = text

@@ -103,13 +103,13 @@ class Executor:
         self.gathering.add(items)
 
     def _start_task(self, attempt: Attempt) -> None:
-        attempt.variables = self._start_variables.copy()
-        self._tasks[attempt] = self._loop.create_task(self._run_async(attempt), context=attempt.variables)
+        attempt.execution.variables = self._start_variables.copy()
+        self._tasks[attempt] = self._loop.create_task(self._run_async(attempt), context=attempt.execution.variables)
 
     def _count_others(self) -> int:
         """The number of attempts that take a slot, apart from those in shared calls."""
         active = {*self._called.copy(), *self._todo.copy(), *self._tasks} - self.stuck
-        return sum(attempt.shared_call is None for attempt in active)
+        return sum(attempt.execution.shared_call is None for attempt in active)
 
     def _pass_on(self, ended: list[Ended]) -> None:
         if self.gathering.waiting or self.gathering.started:
@@ -141,7 +141,9 @@ class Executor:
         """Whether any code of an attempt is running: its thread, its task, its process, or a call or task that it has left."""
         task = self._tasks.get(attempt)
         return (
-            attempt in self._called or (task is not None and not task.done()) or bool(attempt.work and left_by(attempt))
+            attempt in self._called
+            or (task is not None and not task.done())
+            or bool(attempt.execution.unfinished and left_by(attempt))
         )
 
     def abandon(self, attempt: Attempt) -> None:
@@ -162,12 +164,12 @@ class Executor:
         for attempt in [a for a in self._tasks if a.lingered and a not in self._cancelled_at]:
             self.abandon(attempt)
         for attempt in [*self._called.copy(), *(a for a in self._tasks if not a.isolated)]:
-            error = None if attempt.phase == "given_up" else self._overdue(attempt, now - PATIENCE)
+            error = None if attempt.execution.phase == "given_up" else self._overdue(attempt, now - PATIENCE)
             with self._giving_up:
                 if error is None or not (attempt in self._called or attempt in self._tasks):
                     continue
-                attempt.phase = "given_up"
-                attempt.took = now - (attempt.started or attempt.began)
+                attempt.execution.phase = "given_up"
+                attempt.execution.took = now - (attempt.execution.started or attempt.began)
                 self.stuck.add(attempt)
             why = "run %s: giving up on its handler, which is still running after its timeout or cancel"
             in_run(attempt, log.error, why, attempt.run.key)
@@ -177,7 +179,7 @@ class Executor:
 
     def _overdue(self, attempt: Attempt, before: float) -> BaseException | None:
         """Returns the error of an attempt that should have ended `before`. None if it still has time."""
-        deadline = (attempt.started or math.inf) + (attempt.timeout or math.inf)
+        deadline = (attempt.execution.started or math.inf) + (attempt.timeout or math.inf)
         if (self._expired_at.get(attempt, math.inf) if attempt in self._tasks else deadline) < before:
             return attempt.timed_out()
         return (
@@ -208,7 +210,7 @@ class Executor:
     @property
     def ending(self) -> bool:
         """Whether any coroutine may still end, because it has not been given up."""
-        return not all(attempt.phase == "given_up" for attempt in self._coroutines())
+        return not all(attempt.execution.phase == "given_up" for attempt in self._coroutines())
 
     def _coroutines(self) -> list[Attempt]:
         return [a for a, task in self._tasks.items() if not (a.isolated or task.done())]
@@ -219,7 +221,7 @@ class Executor:
             while (attempt := self._next()) is not None:
                 self._call_thread()
                 self._report(self._call(attempt))
-                if attempt.phase == "given_up":  # another thread has replaced this one
+                if attempt.execution.phase == "given_up":  # another thread has replaced this one
                     return
 
     def _next(self) -> Attempt | None:
@@ -229,13 +231,13 @@ class Executor:
             return None
 
     def _call(self, attempt: Attempt) -> Ended:
-        attempt.started = time.monotonic()
+        attempt.execution.started = time.monotonic()
         self._called[attempt] = threading.get_ident()
         try:
             if attempt.cancelled:
                 return attempt, None, asyncio.CancelledError()
-            attempt.variables = self._start_variables.copy()
-            return attempt, attempt.variables.run(self.context(attempt).invoke), None
+            attempt.execution.variables = self._start_variables.copy()
+            return attempt, attempt.execution.variables.run(self.context(attempt).invoke), None
         except BaseException as error:  # noqa: BLE001 - a handler may raise anything, and the thread must survive it
             return attempt, None, error
         finally:
@@ -245,11 +247,11 @@ class Executor:
     def _report(self, ended: Ended) -> None:
         """Passes an ended attempt to the event loop, unless it was given up before."""
         attempt = ended[0]
-        if attempt.phase == "given_up":
+        if attempt.execution.phase == "given_up":
             self.stuck.discard(attempt)
             release(ended[2])
             return
-        attempt.took = time.monotonic() - (attempt.started or attempt.began)
+        attempt.execution.took = time.monotonic() - (attempt.execution.started or attempt.began)
         self._done.append(ended)
         if not self._delivering:
             self._delivering = True
@@ -261,7 +263,7 @@ class Executor:
         self._pass_on([self._done.popleft() for _ in range(len(self._done))])
 
     async def _run_async(self, attempt: Attempt) -> None:
-        attempt.started = time.monotonic()
+        attempt.execution.started = time.monotonic()
         self._report(await self._in_time(attempt, self._start))
 
     def _start(self, attempt: Attempt) -> Awaitable[Any]:
@@ -294,7 +296,7 @@ class Executor:
         try:
             if attempt.timeout is None or attempt.isolated:
                 return attempt, await start(attempt), None
-            left = (attempt.started or attempt.began) + attempt.timeout - time.monotonic()
+            left = (attempt.execution.started or attempt.began) + attempt.timeout - time.monotonic()
             async with TimeLimit(left, lambda: self._expired_at.setdefault(attempt, time.monotonic())) as limit:
                 return attempt, await start(attempt), None
         except asyncio.CancelledError as error:

@@ -31,7 +31,7 @@ class IsolatedError(Exception):
 
 def in_run(attempt: Attempt, write: Callable[..., None], *args: Any) -> None:
     """Calls the logging function `write` with the run's context variables, so that filters and Sentry see what the run has set."""
-    variables = copy_context() if attempt.variables is None else attempt.variables.copy()
+    variables = copy_context() if attempt.execution.variables is None else attempt.execution.variables.copy()
     variables.run(REPORTING.set, True)
     variables.run(write, *args)
 
@@ -55,7 +55,9 @@ def log_death(attempt: Attempt, end: End, error: BaseException | None) -> None:
 
     If the exception quotes a secret argument, those tools get a stand-in.
     """
-    if not log.isEnabledFor(logging.ERROR) or (attempt.handler.hosted and attempt.started):  # its host has logged it
+    if not log.isEnabledFor(logging.ERROR) or (
+        attempt.handler.hosted and attempt.execution.started
+    ):  # its host has logged it
         return
     stored = json.loads(end.error or "{}")
     if error is not None and not _quotes_secret(attempt, error):

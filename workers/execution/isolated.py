@@ -42,7 +42,7 @@ from rota.workers.concurrency import sentry_scopes
 from rota.workers.concurrency.programs import kill_session
 from rota.workers.concurrency.time_limit import TimeLimit
 from rota.workers.execution.crash_log import ANSWER_SECONDS, CrashLog
-from rota.workers.execution.isolated_child import LENGTH, live, order
+from rota.workers.execution.isolated_child import LENGTH, apply_report, live, order
 from rota.workers.execution.printed_lines import Pipes, write_all
 from rota.workers.processes.recycling import recycle_reason
 lazy from rota.sched.model.attempts import End
@@ -356,7 +356,7 @@ class _Child:
         if self._listening is None or self._listening.done() or self._over():
             raise EOFError
         self._answer = asyncio.get_running_loop().create_future()
-        self._attempt, attempt.log = attempt, None
+        self._attempt, attempt.execution.log = attempt, None
         self._crash_log.clear()
         self._pipes.clear()
         self._writer.write(order(attempt))
@@ -365,7 +365,7 @@ class _Child:
     def release(self, *, failed: bool) -> None:
         """Detaches the process from its attempt. A failed attempt gets the log lines that the process has kept."""
         if failed and self._attempt is not None and self._crash_log.size:
-            self._attempt.log = ReadLog(self._crash_log.size, self._crash_log.lines() + self._pipes.lines())
+            self._attempt.execution.log = ReadLog(self._crash_log.size, self._crash_log.lines() + self._pipes.lines())
         self._attempt = None
 
     async def ask_for_stack(self) -> None:
@@ -387,7 +387,7 @@ class _Child:
                 if "begun" in message:
                     self.begun = True
                 elif "set" in message and self._attempt is not None:
-                    setattr(self._attempt, *message["set"])
+                    apply_report(self._attempt, *message["set"])
                 elif "handler ended" in message:  # the timeout no longer applies to the threads that it has left
                     self.limit.lift()
                 elif "problem" in message:

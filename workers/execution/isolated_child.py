@@ -34,6 +34,7 @@ from rota.sched.store import open_store
 from rota.sched.store.transaction import run_now
 from rota.workers.attempts.attempt import Attempt
 from rota.workers.attempts.judge_attempt import judge
+from rota.workers.attempts.parts import WriteState
 from rota.workers.commits.connection_pools import IDLE_SECONDS, Pools
 from rota.workers.commits.group_commit import end_alone
 from rota.workers.commits.left_code import outlast
@@ -62,9 +63,8 @@ REPORTED = ("commit", "lingered", "superseded", "progress", "renewed")
 
 def order(attempt: Attempt) -> bytes:
     """Serializes an attempt for the process of its handler. The broker's message stays in the worker."""
-    values = {
-        f.name: getattr(attempt, f.name) for f in fields(attempt) if f.name not in {"handler", "pending", "variables"}
-    }
+    values = {f.name: getattr(attempt, f.name) for f in fields(attempt) if f.name not in {"handler", "writes"}}
+    values["execution"] = replace(attempt.execution, variables=None)
     values["delivered"] = replace(attempt.delivered, delivery=None)
     return pickle.dumps((attempt.handler.name, values))
 
@@ -103,8 +103,8 @@ def _leave_to_worker(*_: object) -> None:
     """Ignores a signal. A service manager may signal all processes, but only the worker reacts with a drain."""
 
 
-class _Reporting(Attempt):
-    """An attempt that reports changes of its fields to the worker."""
+class _Reporting:
+    """Reports changes of the fields in REPORTED to the worker."""
 
     report: Callable[[str, Any], None] | None = None
 
@@ -112,6 +112,18 @@ class _Reporting(Attempt):
         super().__setattr__(name, value)
         if name in REPORTED and self.report is not None:
             self.report(name, value)
+
+
+class _ReportingWrites(_Reporting, WriteState): ...
+
+
+class _ReportingAttempt(_Reporting, Attempt):
+    writes: _ReportingWrites
+
+
+def apply_report(attempt: Attempt, name: str, value: Any) -> None:
+    """Sets a field in the worker's copy of an attempt, as the handler's process has reported it."""
+    setattr(attempt.writes if name == "commit" else attempt, name, value)
 
 
 class _Child:
@@ -167,27 +179,28 @@ class _Child:
             if name in app.handlers:
                 self._send({"begun": True})
                 handler = picker(app)(app.handlers[name], fields["delivered"].queue)
-                end, facts = self._execute(_Reporting(handler=handler, **fields), start_variables)
+                attempt = _ReportingAttempt(handler=handler, writes=_ReportingWrites(), **fields)
+                end, facts = self._execute(attempt, start_variables)
                 memory = resident_memory() if self._settings.max_memory else 0
                 self._send({"end": end[2:], "sentry": facts, "memory": memory})
                 self._metrics.report_if_cheap()  # the next attempt may get this process killed
             else:
                 self._send({"failed": f"{self._settings.app} no longer has a handler {name!r}: restart the worker"})
 
-    def _execute(self, attempt: _Reporting, start_variables: StartVariables) -> tuple[End, object]:
+    def _execute(self, attempt: _ReportingAttempt, start_variables: StartVariables) -> tuple[End, object]:
         """Runs an attempt. Returns its outcome, and Sentry's context of the run if the run is dead.
 
         This process decides whether an error leads to a retry, because many exceptions cannot be pickled for the
         worker.
         """
-        attempt.report = lambda name, value: self._send({"set": [name, value]})
-        attempt.variables, attempt.log = start_variables.copy(), self._crash_log.buffer()
+        attempt.report = attempt.writes.report = lambda name, value: self._send({"set": [name, value]})
+        attempt.execution.variables, attempt.execution.log = start_variables.copy(), self._crash_log.buffer()
         self._streams.begin()
         try:
-            value, error = attempt.variables.run(self._call, attempt), None
+            value, error = attempt.execution.variables.run(self._call, attempt), None
         except BaseException as raised:  # noqa: BLE001 - as any handler's
             value, error = None, raised
-        self._streams.end(attempt.log)
+        self._streams.end(attempt.execution.log)
         error = attempt.handler_ended(error)
         jitter = CHANCE.random()
         end = judge(attempt, value, error, jitter, time.monotonic() - attempt.began)
@@ -196,19 +209,23 @@ class _Child:
             event_loop.run_in(self._loop, asyncio.to_thread(wait_for_rest))
         else:
             wait_for_rest()
-        if attempt.stream:
-            attempt.stream.close(end).result()
+        if attempt.output.stream:
+            attempt.output.stream.close(end).result()
         end = end_alone(self._pools, attempt, end, jitter)
-        attempt.report = None  # a thread that the handler left behind may still use the context
+        attempt.report = attempt.writes.report = None  # a thread that the handler left behind may still use the context
         release(error)
-        facts = attempt.variables.copy().run(sentry_scopes.exported) if end.dies else None
-        attempt.result = attempt.variables = None
+        facts = attempt.execution.variables.copy().run(sentry_scopes.exported) if end.dies else None
+        attempt.output.result = attempt.execution.variables = None
         return end, facts
 
     def _outlast(self, attempt: Attempt, end: End) -> None:
         if left_by(attempt):
             self._send({"handler ended": True})
-            run_now(outlast(attempt, self._pools, failed=attempt.phase != "returned", error=attempt.logged(end).error))
+            run_now(
+                outlast(
+                    attempt, self._pools, failed=attempt.execution.phase != "returned", error=attempt.logged(end).error
+                )
+            )
 
     def _call(self, attempt: Attempt) -> Any:
         self._attempt = attempt

@@ -94,12 +94,12 @@ def _write_and_keep(name: str, write: Callable[[str], int], text: str) -> int:
 
 def _log() -> LogBuffer | None:
     """The log that gets the caller's lines. None outside an attempt, and once its handler has ended."""
-    if not size or (attempt := current_attempt()) is None or attempt.phase != "active":
+    if not size or (attempt := current_attempt()) is None or attempt.execution.phase != "active":
         return None
-    if attempt.log is None:
+    if attempt.execution.log is None:
         with _creating:
-            attempt.log = attempt.log or LogBuffer(size)
-    return attempt.log  # type: ignore[no-any-return]  # only an ended attempt has a ReadLog
+            attempt.execution.log = attempt.execution.log or LogBuffer(size)
+    return attempt.execution.log  # type: ignore[no-any-return]  # only an ended attempt has a ReadLog
 
 
 def keep_printed(stream: str, text: str | bytes) -> None:

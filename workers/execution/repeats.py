@@ -48,7 +48,11 @@ class Repeats:
     def numbered(self, attempt: Attempt, store: Store, calls: Mapping[str, object]) -> Iterator[Receipts]:
         """Names the receipts of calls, which come by their ids. If the request fails, its repetition gets the same names."""
         # Code that comes before the first use of the checkpoint runs in each attempt.
-        checkpoint = None if attempt.early_jobs is None else attempt.checkpoint and json.loads(attempt.checkpoint)
+        checkpoint = (
+            None
+            if attempt.writes.early_jobs is None
+            else attempt.writes.checkpoint and json.loads(attempt.writes.checkpoint)
+        )
         place = canonical([attempt.step, checkpoint])
         texts = {each: place + canonical(call) for each, call in calls.items()}
         with ATTEMPT_LOCK:

@@ -72,7 +72,7 @@ class SharedCall:
         return (1 if self.kind in self.attempts else self._items.size) - len(self.attempts)
 
     def add(self, attempt: Attempt) -> None:
-        self.attempts[attempt], attempt.shared_call = None, self
+        self.attempts[attempt], attempt.execution.shared_call = None, self
 
     async def join(self, attempt: Attempt, args: dict[str, Any]) -> Any:
         """Adds an item, and returns its result or raises its error."""
@@ -211,7 +211,7 @@ class Gathering:
         """Takes all attempts that have ended, also those of other handlers."""
         freed = 0
         for attempt in attempts:
-            if (call := attempt.shared_call) and call in self._running:
+            if (call := attempt.execution.shared_call) and call in self._running:
                 del call.attempts[attempt]
                 self.started -= 1
                 if not call.attempts:
@@ -221,7 +221,7 @@ class Gathering:
 
     def take_out(self, attempt: Attempt) -> bool:
         """Removes an attempt that has not started. Returns whether it was one."""
-        call: SharedCall | None = attempt.shared_call
+        call: SharedCall | None = attempt.execution.shared_call
         if call is None or call in self._running or attempt not in call.attempts:
             return False
         del call.attempts[attempt]

@@ -137,7 +137,7 @@ class Stream:
         self._sources = {each.source for each in totals if each.values}
         calls = {name: row.name for row in journal.rows.values() for name in (row.step_name, row.name)}
         found = yield from self._read(self._sources - calls.keys(), awaited=awaited)
-        own = since(found.pop(HANDLER, []), self.attempt.checkpoint)
+        own = since(found.pop(HANDLER, []), self.attempt.writes.checkpoint)
         if final := replayed(own, calls):
             self._earlier = Counter(entry.value for entry in final if entry.kind == "value")
             self._to_replay = self._earlier.total()

@@ -77,7 +77,7 @@ async def why_it_stops(pools: Pools, handler: Handler[..., Any], key: RunKey, ro
     """Says why the run or job of a list's row would not meet its stored calls. None if it does."""
     attempt, loop = _attempt(handler, key, row), asyncio.get_running_loop()
     start = StartVariables(copy_context(), lambda _, work: asyncio.run_coroutine_threadsafe(work, loop).result())
-    attempt.variables = variables = start.copy()
+    attempt.execution.variables = variables = start.copy()
 
     def invoke() -> Any:
         return RunContext(attempt, pools, EndlessLease()).invoke()  # type: ignore[arg-type]
@@ -91,7 +91,7 @@ async def why_it_stops(pools: Pools, handler: Handler[..., Any], key: RunKey, ro
 
     done, _ = await asyncio.wait([task := loop.create_task(resume(), context=variables)], timeout=SECONDS)
     if not done:
-        attempt.phase = "given_up"
+        attempt.execution.phase = "given_up"
         task.cancel()
         return f"the handler has not come to its last stored call within {duration_text(SECONDS)}"
     error = attempt.handler_ended(task.result())
@@ -108,4 +108,4 @@ def _attempt(handler: Handler[..., Any], key: RunKey, row: Mapping[str, Any]) ->
     bare = copy.copy(handler)
     bare.hooks = []
     delivered = DeliveredRun(None, WorkItem(*key, 0), key, row["queue"], 0.0)
-    return Attempt(delivered, run, bare, time.monotonic(), checkpoint=checkpoint, is_trial=True)
+    return Attempt(delivered, run, bare, time.monotonic(), is_trial=True)

@@ -254,10 +254,10 @@ class Bridge(Worker):
 
     async def pass_on(self, attempt: Attempt) -> End:  # noqa: C901, PLR0912 - each way in which it can end
         """Lets the host run an attempt, and returns its end."""
-        run, attempt.started = attempt.run, None
+        run, attempt.execution.started = attempt.run, None
         if (number := self._orphans.pop(run.key, None)) is not None and run.losses:  # a redrive has none
             passed = self._passed[number]
-            passed.attempt, attempt.started = attempt, passed.attempt.started
+            passed.attempt, attempt.execution.started = attempt, passed.attempt.execution.started
         else:
             asked = self._store.has_started(run.key, run.attempt) if run.returned or run.losses else None
             started = asked is not None and await self._end_connection.run(asked)
@@ -276,7 +276,7 @@ class Bridge(Worker):
                 self.send("cancel", number)
                 await passed.ended.wait()
         except asyncio.CancelledError:
-            if attempt.ownership == "dropped" and attempt.started and _concerns_no_other(attempt):
+            if attempt.ownership == "dropped" and attempt.execution.started and _concerns_no_other(attempt):
                 self._orphans[run.key] = number
             else:
                 self.send("kill", number)
@@ -326,7 +326,7 @@ class Bridge(Worker):
 
     def _on_started(self, number: int) -> None:
         if passed := self._passed.get(number):
-            passed.attempt.started = time.monotonic()
+            passed.attempt.execution.started = time.monotonic()
             self._note_work(passed)
             if not passed.attempt.handler.repeatable:
                 self._unnoted.add(passed)
@@ -339,20 +339,20 @@ class Bridge(Worker):
             passed.ended.set()
 
     def _note_work(self, passed: _Passed) -> None:
-        if passed.attempt.started and passed.attempt.run.handler not in REPORTS:
+        if passed.attempt.execution.started and passed.attempt.run.handler not in REPORTS:
             self._active_at = time.monotonic()
             self._stats.stalls.ended(IDLE)
 
     def _on_retire(self, kept: Collection[int]) -> None:
         self._retiring.set()
         for number in self._passed.keys() - kept:
-            if not self._passed[number].attempt.started:
+            if not self._passed[number].attempt.execution.started:
                 self._passed[number].ended.set()
         asyncio.get_running_loop().call_later(UNSTARTED_SECONDS, self._take_back)
 
     def _take_back(self) -> None:
         for number, passed in self._passed.items():
-            if not passed.attempt.started:
+            if not passed.attempt.execution.started:
                 self.send("kill", number)
                 passed.ended.set()
 
@@ -393,7 +393,7 @@ class Bridge(Worker):
         while True:
             listing = transaction(reads=True)(self._store.live_nodes)()
             nodes = await tolerant(log, "cannot list the schedulers", self._end_connection.run(listing))
-            works = any(each.attempt.started and not each.end for each in self._passed.values())
+            works = any(each.attempt.execution.started and not each.end for each in self._passed.values())
             if nodes is not None and all(kind != "scheduler" for kind, *_ in nodes):
                 log.error("no Rota scheduler is running, so no task reaches this worker: start `rota scheduler`")
             elif not (works or self._retiring.is_set()) and time.monotonic() - self._active_at >= LOOK_SECONDS[1]:

@@ -133,9 +133,7 @@ class BridgeProcess:
 def attempt_of(order: Order, handler: Handler[..., Any]) -> Attempt:
     run = order.run
     delivered = DeliveredRun(None, WorkItem(*run.key, 0), run.key, order.queue, 0.0)
-    return Attempt(
-        delivered, run, handler, time.monotonic(), checkpoint=run.checkpoint, unknown_after=order.unknown_after
-    )
+    return Attempt(delivered, run, handler, time.monotonic(), unknown_after=order.unknown_after)
 
 
 def end_of(attempt: Attempt, value: Any, error: BaseException | None) -> End:
@@ -152,7 +150,7 @@ def execute(attempt: Attempt) -> End:
     finally:
         INHERITANCE.reset(before)
         # Also after a return: a leftover thread may submit only while the attempt holds its run.
-        attempt.phase = "raised"
+        attempt.execution.phase = "raised"
         here.reporting.discard(attempt)
     run_now(outlast(attempt, here.pools, failed=error is not None))
     if here.pools.most:

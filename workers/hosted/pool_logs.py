@@ -52,7 +52,7 @@ def begin(attempt: Attempt, slot: int | None, size: int) -> None:
     """
     _set_up(os.getpid(), size)
     if _files and slot is not None:
-        attempt.log = _files[0].buffer(slot)
+        attempt.execution.log = _files[0].buffer(slot)
 
 
 @cache
@@ -77,4 +77,4 @@ def recover(attempt: Attempt, slot: int | None, error: BaseException, living: in
     if living is not None or (file.crashed() and "SIGKILL" not in str(error)):
         vars(error)[STACK] = file.stack()
         file.forget_stack()
-    attempt.log = attempt.log or ReadLog(file.size, file.lines(slot))
+    attempt.execution.log = attempt.execution.log or ReadLog(file.size, file.lines(slot))

@@ -31,8 +31,8 @@ from rota.sched.model.request import new_jobs, stored_text
 from rota.sched.model.steps import RUN_LIMIT, Step, Wait
 from rota.sched.model.submission import Submission
 from rota.sched.store.common.children import Called, Calls, begin_calls, decide_call
-from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import DETAILS, WITHOUT_RESULT, call_again, off_path, summary_of
+from rota.workers.attempts.parts import FailedStep
 from rota.workers.steps import stop_children
 from rota.workers.steps.step_functions import misfit
 from rota.workers.steps.step_waits import deadline, length_of

@@ -10,8 +10,8 @@ from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import NoRetry, NoSignal, RetryAfter, Snooze
 from rota.sched.model.policy import Retry
-from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import summary_of, verdict_in
+from rota.workers.attempts.parts import FailedStep
 from rota.workers.concurrency.run_queue import QUEUE
 lazy from rota.sched.model.steps import Step
 

@@ -26,8 +26,8 @@ from rota.sched.handlers.signature import result_conversion
 from rota.sched.model.attempts import End, Standing
 from rota.sched.model.steps import VALUE_LIMIT
 from rota.sched.store.transaction import Queries, SyncOrAsync, Transaction, run_now
-from rota.workers.attempts.attempt import Attempt, Commit, Halt
-from rota.workers.attempts.handover import NOTHING
+from rota.workers.attempts.attempt import Attempt, Halt
+from rota.workers.attempts.parts import WriteState
 from rota.workers.commits.ended_blocks import note_dropped
 from rota.workers.commits.transaction import ATTEMPT_LOCK, refuse_if_over
 from rota.workers.concurrency.outlasting import outlasting
@@ -89,38 +89,24 @@ class _Later(NamedTuple):
 class StepAttempt:
     """An attempt as one step sees it. The attributes in `__slots__` are the step's own, and all others are the attempt's.
 
-    awaited: the step ends in the event loop.
     thread: the thread that calls the function.
     last_request: what has to commit with the step.
     halt: set if Rota has refused a call inside the function, so that the step must not be stored.
     """
 
-    __slots__ = (
-        *("awaited", "block", "call", "checkpoint", "commit", "early_jobs", "halt", "in_doubt", "pending", "pools"),
-        *("last_request", "step", "stored_end", "steps", "thread", "whole"),
-    )
+    __slots__ = ("call", "halt", "last_request", "pools", "step", "steps", "thread", "whole", "writes")
 
     def __init__(self, steps: Steps, call: Call, checkpoint: str | None) -> None:
-        self.whole, self.pools, self.steps, self.call, self.step = (
-            steps.attempt,
-            steps.pools,
-            steps,
-            call,
-            call.name,
-        )
-        self.pending, self.checkpoint = NOTHING, checkpoint
-        self.commit: Commit = "none"
-        self.in_doubt = self.awaited = False
-        self.block: Any = None
-        self.early_jobs: int | None = None
-        self.stored_end: End | None = None
+        self.whole, self.pools, self.steps = steps.attempt, steps.pools, steps
+        self.call, self.step = call, call.name
+        self.writes = WriteState(checkpoint)
         self.halt: Halt | None = None
         self.last_request: Transaction[Any] | None = None
 
     @property
     def completed(self) -> bool:
         """Whether the step has ended."""
-        return self.commit == "confirmed"
+        return self.writes.commit == "confirmed"
 
     if TYPE_CHECKING:
 
@@ -141,12 +127,14 @@ class StepAttempt:
         In an async handler, a sync function runs in a thread, and so does the commit of a transaction that it has opened.
         If the handler cancels such a step, the thread runs on, and commits nothing.
         """
-        work, span = self._in_step(function), self.whole.span
+        work, span = self._in_step(function), self.whole.execution.span
         return self._traced(work) if span and span.is_recording() else work
 
     def _traced(self, work: SyncOrAsync[str]) -> SyncOrAsync[str]:
         names = {"rota.run": str(self.run.key), "rota.step.attempt": self.call.attempts + 1}
-        with tracing.step_span(self.span, self.step, names, (Snooze, Cancel, Suspend, asyncio.CancelledError)):
+        with tracing.step_span(
+            self.execution.span, self.step, names, (Snooze, Cancel, Suspend, asyncio.CancelledError)
+        ):
             return (yield from work)
 
     def _in_step(self, function: Function) -> SyncOrAsync[str]:
@@ -158,16 +146,16 @@ class StepAttempt:
                 if not isinstance(text := (yield outlasting(_in_thread(None, run_now, work), self._abandon)), _Later):
                     return text  # type: ignore[no-any-return]
                 invoke = partial(getattr, text, "value")
-            self.awaited = awaited
+            self.writes.awaited = awaited
             return (yield from self._perform(function, invoke, began))  # type: ignore[no-any-return]
         finally:
-            self.commit = "confirmed"  # for the threads and tasks that the function has left behind
+            self.writes.commit = "confirmed"  # for the threads and tasks that the function has left behind
             IN_STEP.reset(before)
 
     def _abandon(self) -> bool:
         with ATTEMPT_LOCK:
             if not self.call.goes_next:
-                self.commit = "confirmed"
+                self.writes.commit = "confirmed"
             return not self.call.goes_next
 
     def _perform(
@@ -177,9 +165,9 @@ class StepAttempt:
         try:
             try:
                 value = invoke()
-                if in_thread and self.block is None:
+                if in_thread and self.writes.block is None:
                     return _Later(value)
-                while self.awaited and inspect.isawaitable(value):
+                while self.writes.awaited and inspect.isawaitable(value):
                     value = yield value
             except Exception as error:
                 self._refuse_strays(error)
@@ -188,22 +176,22 @@ class StepAttempt:
                 raise
             self._refuse_strays(None)
             text = self._dumped(function, value)
-            if self.block is not None and not self.block.ended:
+            if self.writes.block is not None and not self.writes.block.ended:
                 self._refuse(
                     f"step {self.step!r} has returned while a ctx.transaction() was still open: leave it first"
                 )
-            emitted = (stream := self.stream) and stream.mark_calls(self.step)
-            if stream and self.block is None:
-                yield from stream.wait(awaited=self.awaited)
+            emitted = (stream := self.output.stream) and stream.mark_calls(self.step)
+            if stream and self.writes.block is None:
+                yield from stream.wait(awaited=self.writes.awaited)
             refuse_if_over(self, self.pools)  # type: ignore[arg-type]
-            yield from self.call.order.take_turn(self.call, locks=self.block is not None)
+            yield from self.call.order.take_turn(self.call, locks=self.writes.block is not None)
             end = self.steps.end_of(self.call, text, time.monotonic() - began)
         except BaseException as error:
             with ATTEMPT_LOCK:
-                self.commit = "confirmed"  # so a thread that is still inside a block rolls it back
+                self.writes.commit = "confirmed"  # so a thread that is still inside a block rolls it back
                 note_dropped(self, error)  # type: ignore[arg-type]
-            if self.block is not None and self.block.ended and not isinstance(error, GeneratorExit):
-                yield self.block.finish(error, awaited=self.awaited)
+            if self.writes.block is not None and self.writes.block.ended and not isinstance(error, GeneratorExit):
+                yield self.writes.block.finish(error, awaited=self.writes.awaited)
             raise
         is_new = yield from self._commit(end)
         if emitted:
@@ -220,7 +208,7 @@ class StepAttempt:
 
         A thread without the step's context causes this. A resume would skip the step, and so lose the write.
         """
-        if self.whole.pending:
+        if self.whole.writes.pending:
             self._refuse(
                 f"step {self.step!r} cannot be stored, because another thread or task has called ctx.write or ctx.follow meanwhile, which "
                 "would not commit with it: start the step's threads with asyncio.to_thread or contextvars.copy_context().run, "
@@ -245,19 +233,19 @@ class StepAttempt:
         If the commit gets no answer, the attempt is marked `in_doubt`, and can store nothing more. Only the next
         attempt can know whether the step is stored.
         """
-        block, timers, new = self.block, self.steps.outcomes.timers_to_commit() if self.call.task else (), True
+        block, timers, new = self.writes.block, self.steps.outcomes.timers_to_commit() if self.call.task else (), True
         self.last_request = self.steps.keeping(ends=timers) if timers else None
         try:
             if block is not None:
-                yield block.finish(end, awaited=self.awaited)
+                yield block.finish(end, awaited=self.writes.awaited)
             else:
                 if self.last_request:
                     yield from self.steps.keep(self.call, self.last_request)
                 commits = self.pools.step_commits
                 store = partial(commits.store, self, end)
-                new = yield outlasting(_in_thread(commits.threads, store)) if self.awaited else store()
+                new = yield outlasting(_in_thread(commits.threads, store)) if self.writes.awaited else store()
         except BaseException as error:
-            self.whole.in_doubt |= self.in_doubt or self.commit == "sent"
+            self.whole.writes.in_doubt |= self.writes.in_doubt or self.writes.commit == "sent"
             if block and self.completed and isinstance(error, Exception):  # from Django's `on_commit`
                 self.steps.refuse(error)  # the step is stored, so the handler must not take it for failed
             raise

@@ -12,8 +12,8 @@ from rota.sched.handlers.exceptions import NoRetry, RetryAfter, Suspend, Unknown
 from rota.sched.model.policy import Retry
 from rota.sched.model.steps import SHOWN_BYTES, Step
 from rota.sched.store.common.steps import stored_steps
-from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import describe, verdict_in
+from rota.workers.attempts.parts import FailedStep
 from rota.workers.steps import log
 from rota.workers.steps.step_failures import Failure, is_passing
 from rota.workers.steps.stored_errors import Packer, rebuilt

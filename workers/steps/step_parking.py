@@ -74,7 +74,7 @@ class Parking:
         attempt = self._attempt
         if self._is_for_limit() or self.stopping:
             return 0.0
-        half = (attempt.started or attempt.began) + (attempt.timeout or math.inf) / 2
+        half = (attempt.execution.started or attempt.began) + (attempt.timeout or math.inf) / 2
         return max(0.0, min(self._steps.changed_at + seconds, half) - time.monotonic())
 
     def _is_for_limit(self) -> bool:
@@ -130,7 +130,7 @@ class Parking:
         """Halts the attempt."""
         attempt, reasons = self._attempt, [*self.reasons.values()]
         waits = sorted((each for each in reasons if isinstance(each, Step)), key=lambda each: bool(each.call_of))
-        if attempt.acted:  # a concurrent task or thread has done that
+        if attempt.step_facts.acted:  # a concurrent task or thread has done that
             why = f"the run cannot sleep in step {next(iter(self.reasons)).name!r}, because {ACTED}"
             self._steps.refuse(NoRetry(why))
         elif ends := [each for each in reasons if isinstance(each, Halt)]:

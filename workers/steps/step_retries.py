@@ -13,8 +13,9 @@ from rota.sched.base.errors import RotaError, Superseded, Unreachable, UsageErro
 from rota.sched.handlers.exceptions import NoRetry, RetryAfter, Snooze, Suspend
 from rota.sched.handlers.steps import retry_of
 from rota.sched.store.common.steps import stored_steps
-from rota.workers.attempts.attempt import FailedStep, Halt
+from rota.workers.attempts.attempt import Halt
 from rota.workers.attempts.judge_attempt import judge, summary_of, unsure, verdict_in
+from rota.workers.attempts.parts import FailedStep
 from rota.workers.steps.step_functions import Function, StepAttempt, conversion_of
 lazy from rota.sched.store.transaction import SyncOrAsync
 lazy from rota.workers.steps.call import Call
@@ -48,14 +49,14 @@ def _perform(steps: Steps, call: Call, function: Function) -> SyncOrAsync[str]:
     while True:
         if steps.parking.stopping:
             yield from call.order.park(call, steps.parking.hand_over(), math.inf)
-        if attempt.stream:
-            yield from attempt.stream.restart(call.name, steps.checkpoints.get(call.name), awaited=call.awaited)
+        if attempt.output.stream:
+            yield from attempt.output.stream.restart(call.name, steps.checkpoints.get(call.name), awaited=call.awaited)
         yield from steps.check_lease(call)
         own, unfinished[call.name] = StepAttempt(steps, call, steps.checkpoints.get(call.name)), None
         try:
             text = yield from own.perform(function)
         except BaseException as error:
-            steps.checkpoints[call.name] = own.checkpoint
+            steps.checkpoints[call.name] = own.writes.checkpoint
             steps.errors.append(error)
             if call.is_being_cancelled or isinstance(error, Suspend | GeneratorExit):
                 raise
@@ -96,8 +97,8 @@ def _continue_attempts(steps: Steps, call: Call) -> SyncOrAsync[None]:
 def _failed(steps: Steps, call: Call, own: StepAttempt, error: BaseException) -> SyncOrAsync[Halt]:
     """Returns the backoff before the step's own retry. Otherwise raises the error, once it is the handler's turn to see it."""
     attempt, cause = steps.attempt, verdict_in(error)
-    attempt.in_doubt |= own.in_doubt
-    if attempt.in_doubt or isinstance(cause, Unreachable | Superseded):
+    attempt.writes.in_doubt |= own.writes.in_doubt
+    if attempt.writes.in_doubt or isinstance(cause, Unreachable | Superseded):
         raise steps.refuse(cause if isinstance(cause, RotaError) else unsure(attempt), FailedStep(call.name))
     step = FailedStep(call.name, call.retry, call.attempts + 1)
     verdict = partial(judge, attempt, None, error, CHANCE.random(), time.monotonic() - attempt.began)

@@ -18,8 +18,9 @@ from rota.sched.handlers.exceptions import Cancel, NoRetry, UnknownArgument
 from rota.sched.model.steps import MOST_STEPS, RUN_LIMIT, Step, call_name, timer_name
 from rota.sched.store.common.steps import has_newer_worker, keep_calls, stored_steps
 from rota.sched.store.transaction import SyncOrAsync, Transaction, run_awaited
-from rota.workers.attempts.attempt import Attempt, FailedStep, Halt
+from rota.workers.attempts.attempt import Attempt, Halt
 from rota.workers.attempts.judge_attempt import judge, off_path, summary_of
+from rota.workers.attempts.parts import FailedStep
 from rota.workers.commits.step_commits import StepCommits
 from rota.workers.commits.transaction import ATTEMPT_LOCK, refuse_if_over, superseded
 from rota.workers.concurrency.outlasting import outlasting

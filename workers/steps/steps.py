@@ -12,8 +12,9 @@ from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Suspend
 from rota.sched.model.steps import CHECKPOINTED, check_name, leaving_out
 from rota.sched.store.transaction import SyncOrAsync, Transaction, run_awaited, run_now, transaction
-from rota.workers.attempts.attempt import Attempt, FailedStep, Halt
+from rota.workers.attempts.attempt import Attempt, Halt
 from rota.workers.attempts.judge_attempt import describe, judge, verdict_in
+from rota.workers.attempts.parts import FailedStep
 from rota.workers.commits.transaction import ATTEMPT_LOCK, refuse_if_over
 from rota.workers.concurrency.forks import running_loop
 from rota.workers.concurrency.run_queue import QUEUE
@@ -103,15 +104,15 @@ class Steps(StepState):
         attempt, outer = self.attempt, IN_STEP.get()
         if outer is not None and outer.whole is attempt:
             return "it is inside another step: call it from the handler"
-        if attempt.block is not None:
+        if attempt.writes.block is not None:
             return "a ctx.transaction() is open until the handler returns: move it into a step's function, or below the last step"
-        if attempt.pending:
+        if attempt.writes.pending:
             why = "a ctx.write or ctx.follow outside the steps is pending, which each resume would record again"
             return f"{why}: move it into a step, or below the last one"
         if call.signals is None and "django.db" in sys.modules and (alias := _django_transaction()):
             why = f"a transaction of Django is open on {alias!r}, whose rollback would undo the step's writes"
             return f"{why}: remove it, and use rota.contrib.django.atomic() inside the step's function"
-        return ACTED if attempt.acted else None
+        return ACTED if attempt.step_facts.acted else None
 
     def _find(self, call: Call) -> SyncOrAsync[None]:
         """Reserves the name of a call, and finds its stored rows."""
@@ -143,7 +144,7 @@ class Steps(StepState):
         if own := call.stored or call.row:  # the resume may have left out the calls before it
             call.after_outcome = max(call.after_outcome, own.after_outcome or 0)
             self.journal.seen = max(self.journal.seen, call.after_outcome)
-        if self.attempt.checkpoint is not None:  # it may be older than the first call
+        if self.attempt.writes.checkpoint is not None:  # it may be older than the first call
             yield from self._note_checkpoint(call, 0)
         if self.outcomes:
             yield from self.outcomes.go_on(call)
@@ -204,7 +205,7 @@ class Steps(StepState):
         """
         failures, error = self.failures, handled_error()
         known = [each for each in failures.pending if isinstance(each.error, Exception)]
-        self.attempt.acted_outside |= bool(by == "itself" or known or error is not None or failures.missed)
+        self.attempt.step_facts.acted_outside |= bool(by == "itself" or known or error is not None or failures.missed)
         failures.note_step(OUTSIDE)
         failures.has_effect = True
         if error is not None and not (failures.is_of_step(error) or failures.behind(error)):
@@ -249,7 +250,9 @@ class Steps(StepState):
             has_passed = journal.has_gone_on or (self.attempt.run.cut_off and not self._is_further)
             journal.patches[name] = not has_passed
             note = self.note(journal.seen, patches={name: not has_passed})
-            if self.calls or self.attempt.block or self.attempt.is_trial:  # a step or block may hold SQLite's lock
+            if (
+                self.calls or self.attempt.writes.block or self.attempt.is_trial
+            ):  # a step or block may hold SQLite's lock
                 self.outcomes.notes.append(note)
             else:
                 self._now(self.keep(Call(name), self.keeping([note])))
@@ -301,7 +304,7 @@ class Steps(StepState):
     def end(self, error: BaseException | None) -> FailedStep | None:
         """Says what the handler's error has to do with its steps. Frees the results, which a cycle would keep alive."""
         attempt, step = self.attempt, self.failures.blame_last(error)
-        attempt.had_failed_step = bool(self.errors)
+        attempt.step_facts.had_failed_step = bool(self.errors)
         self.journal.clear()
         self.to_await, self.errors = [], []
         if error is None and (late := self.failures.blame(Exception())) and late.then == OUTSIDE:

@@ -86,7 +86,7 @@ class ThreadOrder:
             return False
         if call.awaited or not running_loop():
             return self.in_thread(call)
-        return bool(self._steps.attempt.work) if self._steps.tasks else len(asyncio.all_tasks()) > 1
+        return bool(self._steps.attempt.execution.unfinished) if self._steps.tasks else len(asyncio.all_tasks()) > 1
 
     def take_turn(self, call: Call, *, locks: bool = False) -> SyncOrAsync[None]:  # noqa: ARG002 - no commit waits for another here
         with ATTEMPT_LOCK:

@@ -512,7 +512,7 @@ def test_an_attempt_that_was_given_up_undoes_nothing_beside_its_retry(shop, day,
     def load():
         try:
             if errors:
-                attempt.phase = "given_up"
+                attempt.execution.phase = "given_up"
                 raise asyncio.CancelledError if way == "cancelled" else errors.pop()
         except ConnectionError, asyncio.CancelledError:
             shop.client.submit(day.call(9)) if way == "submit" else desk("refund")

@@ -82,7 +82,7 @@ class Handler:
         return returns(self.ctx)
 
     def run_async(self, coroutine):
-        self.attempt.awaited = True
+        self.attempt.writes.awaited = True
         self.runner.run(coroutine)
         self.runner.run(run_awaited(conclude(self.attempt, None, None, awaited=True)))
 
@@ -653,7 +653,7 @@ def test_a_handler_that_returns_inside_its_block_has_not_succeeded(handler):
 
 @on("sqlite")
 def test_no_block_opens_after_its_handler_has_ended(handler):
-    handler.attempt.phase = "returned"
+    handler.attempt.execution.phase = "returned"
     with pytest.raises(Refused, match="has ended"):
         handler.run(lambda connection: insert(connection, 1))
 

@@ -15,6 +15,7 @@ from rota.sched.node.heartbeat import Lease, now
 from rota.sched.store.transaction import run_awaited
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
+from rota.workers.attempts.parts import WriteState
 from rota.workers.commits import ended_blocks
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.commits.ended_blocks import conclude
@@ -39,7 +40,7 @@ async def context(cluster):
     cluster.sql("create table effect (key text)")
     *_, begun = cluster.started()
     job = DeliveredRun(None, None, begun.key, "mail", 0.0)
-    attempt = Attempt(job, begun._replace(args='{"n": 1}'), send, 0.0, awaited=True)
+    attempt = Attempt(job, begun._replace(args='{"n": 1}'), send, 0.0, writes=WriteState(awaited=True))
     lease = Lease(15)
     lease.renewed(now())
     pools = Pools(cluster.store, 2)
@@ -224,7 +225,7 @@ async def test_only_a_lost_commit_response_leaves_the_outcome_unknown(cluster, f
         monkeypatch.setattr(sa.Connection, "commit", lose)
         with pytest.raises(Unreachable):
             await write(ctx, form)
-        assert (attempt.commit, effects(cluster)) == ("sent", 1)
+        assert (attempt.writes.commit, effects(cluster)) == ("sent", 1)
 
 
 @pytest.mark.parametrize("way", ["sync", "async"])

@@ -99,7 +99,7 @@ async def test_an_attempt_that_was_given_up_submits_nothing(worker, place, known
     (ctx,) = worker.begin()
     ctx.submit(send.call(1))
     if known:
-        ctx._attempt.phase = "given_up"
+        ctx._attempt.execution.phase = "given_up"
     else:
         worker.cluster.run(place.store.settle([ctx._attempt.end("release")]))
     with pytest.raises(Superseded):
@@ -112,7 +112,7 @@ async def test_an_attempt_that_was_given_up_submits_nothing(worker, place, known
 @on("sqlite")
 async def test_a_task_can_still_submit_after_its_handler_has_succeeded(worker, place):
     (ctx,) = worker.begin()
-    ctx._attempt.phase = "returned"
+    ctx._attempt.execution.phase = "returned"
     worker.cluster.run(place.store.settle([ctx._attempt.end("succeeded")]))
     assert not ctx.submit(send.call(1)).duplicate
 
@@ -124,7 +124,7 @@ async def test_a_submission_is_one_job_for_all_calls_of_a_run_until_it_changes(w
     ctx.add_members([pay])
     pay.call = send.call(3)
     ctx.add_members([pay])
-    waiter, same, changed = ctx._attempt.pending.jobs
+    waiter, same, changed = ctx._attempt.writes.pending.jobs
     assert waiter.needs[0].id == same.id != changed.id
 
 

@@ -28,7 +28,7 @@ def blocks(handler, *bodies, awaited=False):
                 else:
                     with ctx.transaction() as connection:
                         body(connection)
-            stayed.append(handler.attempt.block is not None)
+            stayed.append(handler.attempt.writes.block is not None)
 
     handler.run_async(handle())
     return stayed

@@ -86,7 +86,7 @@ class Worker:
         attempt = Attempt(
             DeliveredRun(None, None, run.key, "mail", 0.0), run, send, time.monotonic(), checkpoint=run.checkpoint
         )
-        attempt.awaited = True
+        attempt.writes.awaited = True
         return RunContext(attempt, self.pools, EndlessLease())
 
     def put(self, contexts):
@@ -372,7 +372,7 @@ async def test_a_write_that_is_refused_leaves_nothing_pending(worker, arguments,
     (ctx,) = worker.begin()
     with pytest.raises(UsageError, match=message):
         ctx.write(*arguments)
-    assert not ctx._attempt.pending
+    assert not ctx._attempt.writes.pending
 
 
 # No write vanishes.
@@ -427,7 +427,7 @@ async def test_pending_writes_join_the_next_transaction_that_commits(worker, pla
 async def test_a_transaction_does_not_commit_after_its_attempt_was_given_up(worker, place, awaited):
     def overrun(_):
         ctx.write(INSERT, {"id": 1})
-        ctx._attempt.phase = "given_up"
+        ctx._attempt.execution.phase = "given_up"
 
     (ctx,) = worker.begin()
     with pytest.raises(Superseded):
@@ -444,7 +444,7 @@ async def test_nothing_is_stored_ahead_of_pending_writes_and_no_write_follows_th
         ctx.checkpoint(1)
     with pytest.raises(Refused, match=r"ctx\.follow"):
         ctx.submit(send.call(1))
-    ctx._attempt.phase = "returned"
+    ctx._attempt.execution.phase = "returned"
     with pytest.raises(Refused, match="has ended"):
         ctx.write(INSERT, {"id": 2})
 

@@ -17,6 +17,7 @@ from rota.sched.model.policy import Retry, policy
 from rota.sched.model.steps import VALUE_LIMIT
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import describe, judge
+from rota.workers.attempts.parts import Output, WriteState
 
 TICK = "2026-01-01T00:00:00.000000Z"
 app = App("tests")
@@ -48,8 +49,8 @@ def test_the_return_value_is_the_result():
 
 
 def test_a_result_set_by_the_handler_overrides_its_return_value():
-    assert judge(an_attempt(result=("set",)), "returned", None, 0).result == '"set"'
-    assert judge(an_attempt(result=(None,)), "returned", None, 0).result is None
+    assert judge(an_attempt(output=Output(result=("set",))), "returned", None, 0).result == '"set"'
+    assert judge(an_attempt(output=Output(result=(None,))), "returned", None, 0).result is None
 
 
 @pytest.mark.parametrize("value", [object(), {1, 2}, float("nan"), float("inf"), {(1, 2): 3}, b"x"])
@@ -117,9 +118,9 @@ def test_the_last_attempt_can_still_snooze():
 
 @pytest.mark.parametrize("error", [None, ValueError("late"), Superseded("late"), asyncio.CancelledError()])
 def test_nothing_changes_the_end_that_a_block_has_committed(error):
-    attempt = an_attempt(commit="confirmed")
-    attempt.stored_end = attempt.end("succeeded", result="2")
-    assert judge(attempt, 1, error, 0) == attempt.stored_end
+    attempt = an_attempt(writes=WriteState(commit="confirmed"))
+    attempt.writes.stored_end = attempt.end("succeeded", result="2")
+    assert judge(attempt, 1, error, 0) == attempt.writes.stored_end
 
 
 def test_the_error_behind_retry_after_is_in_the_reason_and_in_the_entry():

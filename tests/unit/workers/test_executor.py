@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 from rota.sched.handlers.context import CURRENT
 from rota.workers.attempts import attempt as attempts_module
+from rota.workers.attempts.parts import Execution
 from rota.workers.concurrency.left_work import watch_pools
 from rota.workers.concurrency.run_threads import Threads
 from rota.workers.execution import executor as module
@@ -26,17 +27,15 @@ class Attempt:
     """The attributes of an attempt that the executor uses."""
 
     cancelled = isolated = over = False
-    phase, ownership = "active", "owned"
-    began = started = None
+    ownership, began = "owned", None
     run = SimpleNamespace(key="run", attempt=1, paced=False)
-    lingered, steps, shared_call = 0.0, None, None
+    lingered, steps = 0.0, None
     timed_out = attempts_module.Attempt.timed_out
 
     def __init__(self, call, *, is_async=False, timeout=None):
         self.invoke = call
         self.handler = SimpleNamespace(is_async=is_async, items=None)
-        self.timeout, self.in_loop, self.variables = timeout, is_async, None
-        self.work = {}
+        self.timeout, self.in_loop, self.execution = timeout, is_async, Execution()
 
 
 def handler_threads():
@@ -44,7 +43,7 @@ def handler_threads():
 
 
 async def begun(attempts):
-    await until_async(lambda: all(attempt.started is not None for attempt in attempts))
+    await until_async(lambda: all(attempt.execution.started is not None for attempt in attempts))
 
 
 class Bench:
@@ -162,7 +161,7 @@ async def test_a_handler_that_outlives_its_timeout_is_given_up_and_its_later_end
         stubborn = Stubborn()
         attempt = stubborn.attempt(kind)
         bench.executor.submit([attempt])
-        await until_async(lambda: stubborn.cancelled if kind == "coroutine" else attempt.started)
+        await until_async(lambda: stubborn.cancelled if kind == "coroutine" else attempt.execution.started)
         bench.executor.give_up_overdue()
         bench.executor.give_up_overdue()
         ((given_up, _, error),) = bench.ends
@@ -197,7 +196,7 @@ async def test_a_coroutine_whose_answer_has_come_in_time_succeeds_behind_a_block
         answer = Future()
         bench.executor.submit([attempt := Attempt(lambda: asyncio.wrap_future(answer), is_async=True, timeout=0.05)])
         await asyncio.sleep(0)
-        assert attempt.started
+        assert attempt.execution.started
         answer.set_result("in time")
         time.sleep(0.2)  # noqa: ASYNC251 - another handler blocks the loop
         bench.executor.give_up_overdue()

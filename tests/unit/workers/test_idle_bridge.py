@@ -15,7 +15,7 @@ from rota.workers.hosted.reports import FIND_CANCELS
 @pytest.mark.parametrize(("handler", "works"), [("shop-mail", True), (FIND_CANCELS, False)])
 def test_only_a_task_ends_the_idle_time(handler, works):
     bridge = SimpleNamespace(_active_at=0.0, _stats=SimpleNamespace(stalls=Stalls()))
-    attempt = SimpleNamespace(started=time.monotonic(), run=SimpleNamespace(handler=handler))
+    attempt = SimpleNamespace(execution=SimpleNamespace(started=time.monotonic()), run=SimpleNamespace(handler=handler))
     Bridge._note_work(bridge, SimpleNamespace(attempt=attempt))
     assert (bridge._active_at > 0) is works
 

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 from rota.sched.handlers.context import CURRENT
+from rota.workers.attempts.parts import Execution
 from rota.workers.attempts.tracebacks import traceback_of
 from rota.workers.concurrency import event_loop, left_work
 from rota.workers.concurrency.left_work import left_by, watch_generators, watch_pools
@@ -17,10 +18,12 @@ from tests.waiting import BOUND, until, until_async
 
 
 class Run:
-    def __init__(self, **state):
+    def __init__(self, phase="returned", **state):
         watch_pools()
-        usual = {"phase": "returned", "over": False, "asleep": False, "only_sleeps": False, "waits_since": 0.0}
-        self._whole = self.attempt = SimpleNamespace(run=SimpleNamespace(key="7"), work={}, **usual | state)
+        usual = {"over": False, "asleep": False, "only_sleeps": False}
+        self._whole = self.attempt = SimpleNamespace(
+            run=SimpleNamespace(key="7"), execution=Execution(phase), **usual | state
+        )
         self.variables = Context()
         self.variables.run(CURRENT.set, self)
 
@@ -48,7 +51,7 @@ def test_a_call_in_a_pool_counts_until_it_ends_however_long_that_takes(phase, ne
             call = run.variables.run(pool.submit, stop.wait, BOUND)
         assert left_by(run.attempt) == [call]
         stop.set()
-    until(lambda: not run.attempt.work, "the call to be forgotten")
+    until(lambda: not run.attempt.execution.unfinished, "the call to be forgotten")
 
 
 def test_a_plain_thread_does_not_count():
@@ -87,7 +90,7 @@ def test_a_task_counts_for_the_run_whose_variables_it_has_and_so_do_its_own_task
         assert (left_by(run.attempt), left_by(other.attempt)) == (tasks[:1], [])
         assert "in its task 'work'" in report_of(run.attempt, "dead")
         tasks[0].cancel()
-        await until_async(lambda: not run.attempt.work)
+        await until_async(lambda: not run.attempt.execution.unfinished)
 
     in_own_loop(main())
 
@@ -139,7 +142,7 @@ def test_the_clean_up_of_a_generator_that_a_handler_has_left_counts_without_a_ga
             assert left_by(run.attempt)
             await asyncio.sleep(0)
         saved.set()
-        await until_async(lambda: not run.attempt.work)
+        await until_async(lambda: not run.attempt.execution.unfinished)
 
     in_own_loop(main())
 

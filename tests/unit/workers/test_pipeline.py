@@ -133,9 +133,9 @@ async def test_a_run_that_hangs_shows_its_stack_and_its_log_while_others_wait_fo
     pipeline, attempt = bench.pipeline, bench.attempt
     bench.working.add(attempt)
     bench.connection.run = AsyncMock(return_value=True)
-    attempt.log = LogBuffer(size)
+    attempt.execution.log = LogBuffer(size)
     for n in range(3000):
-        attempt.log.add(0.0, "INFO", "bank", f"dialling {n}")
+        attempt.execution.log.add(0.0, "INFO", "bank", f"dialling {n}")
     error = describe(1, TimeoutError(), trace="in wait_for_the_bank")
     pipeline._judge([(attempt, attempt.end("retry", error=error), None)])
     await until_async(lambda: attempt.progress)
@@ -186,7 +186,7 @@ async def test_no_runs_pile_up_behind_one_with_a_rate_that_waits_for_a_thread(cl
     free._short.extend([clock.now] * 50)
     free.fill([bench.attempt])
     assert free.room() == 3
-    bench.attempt.started = clock.now
+    bench.attempt.execution.started = clock.now
     assert free.room() == 53
 
 
@@ -204,7 +204,7 @@ async def test_large_arguments_come_back_in_a_small_batch_and_none_begins_ahead_
     large[0].phase = "returned"
     assert free.worth_beginning() == 1
     for attempt in large:
-        attempt.phase = "returned"
+        attempt.execution.phase = "returned"
     free.fill([bench.attempt])
     assert free.room() > 400
 
@@ -430,7 +430,7 @@ async def test_a_handler_whose_commit_got_no_answer_has_succeeded_if_its_run_is_
     """The lost answer raises an error, and the retry finds no run. This does not count as a refused write."""
     bench = Bench()
     bench.connection.answers["settle"] = bench.stands(None)
-    bench.attempt.commit = "sent"
+    bench.attempt.writes.commit = "sent"
     bench.attempt.handler = Handler(lambda: None, "tests", name="work")
     await bench.end("retry", seconds=5.0)
     assert bench.pipeline._outbox == []

@@ -14,7 +14,7 @@ def charge() -> None: ...
 def bench():
     bench = Bench()
     bench.attempt.handler = App("shop").handler(charge)
-    bench.attempt.pending = writes.of_text("delete from charge", None, "")
+    bench.attempt.writes.pending = writes.of_text("delete from charge", None, "")
     return bench
 
 

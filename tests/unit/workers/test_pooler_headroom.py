@@ -51,6 +51,6 @@ def test_the_end_of_an_attempt_does_not_wait_for_a_probe_that_it_has_started():
     headroom, variables = Headroom(Mock(run=lambda _: free.wait())), copy_context()
     variables.run(CURRENT.set, Mock(_whole=attempt))
     probe = variables.run(headroom._start_probe)
-    left = [*attempt.work]
+    left = [*attempt.execution.unfinished]
     free.set()
     assert (probe.result(), left) == (True, [])

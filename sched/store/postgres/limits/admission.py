@@ -226,7 +226,11 @@ def admit(  # noqa: PLR0913, PLR0917 - as `LaneStore` declares it
     ways = {group: BEGUN_FIRST if group.begun else PROBE if group in turns.probes else ADMIT for group in turns.take}
     for statement in (ADMIT, PROBE, BEGUN_FIRST):
         if take := {group: n for group, n in turns.take.items() if ways[group] is statement}:
-            params = {"node": node, "groups": quoted(each.limits for each in take), "numbers": array(take.values())}
+            params = {
+                "node": node,
+                "groups": quoted(each.limit_group for each in take),
+                "numbers": array(take.values()),
+            }
             params["priorities"] = array(each.priority for each in take)
             rows += yield Query(statement, params | {"paced": quoted(turns.paced)})
     given = {Dispatch(number, *run): limits for limits, number, *run, _ in rows if number}
