@@ -329,7 +329,7 @@ def begin(  # noqa: PLR0913 - as the protocol says
 def _begin(refs: Sequence[tuple[RunKey, int]], params: dict[str, Any], *, counted: bool) -> Queries[list[Begun]]:
     rows = yield Query(BEGIN, {**params, **_refs(refs), "counted": counted})
     if not rows:
-        raise Superseded(f"worker {params['member']} was declared dead and cannot begin runs")
+        raise Superseded(f"worker {params['node']} was declared dead and cannot begin runs")
     begun = []
     for row in rows:
         if row[1] is not None:
