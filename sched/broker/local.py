@@ -27,7 +27,7 @@ from rota.sched.broker.topology import (
     work_queue,
 )
 
-_places: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, BrokerState]] = WeakKeyDictionary()
+_states: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, BrokerState]] = WeakKeyDictionary()
 """The brokers of each event loop, by URL and namespace."""
 
 
@@ -128,22 +128,22 @@ class LocalConnection:
     foreign = None
     blocked = False
 
-    def __init__(self, place: str, name: str, on_up: OnUp | None) -> None:
+    def __init__(self, broker_name: str, name: str, on_up: OnUp | None) -> None:
         self.name = name
         self.up = False
         self.trouble: str | None = "not started"
-        self._place = place
+        self._broker_name = broker_name
         self._on_up = on_up
 
     @property
-    def place(self) -> BrokerState:
+    def state(self) -> BrokerState:
         """The state of the broker. Raises Unreachable if the connection is closed."""
         if not self.up:
             raise Unreachable(f"the connection {self.name} is {self.trouble}")
         return self._find()
 
     def _find(self) -> BrokerState:
-        return _places.setdefault(asyncio.get_running_loop(), {}).setdefault(self._place, BrokerState())
+        return _states.setdefault(asyncio.get_running_loop(), {}).setdefault(self._broker_name, BrokerState())
 
     async def start(self, wait: float | None = None, *, store: str | None = None) -> None:
         del wait, store
@@ -157,22 +157,22 @@ class LocalConnection:
     async def declare(self, topology: Topology | None = None) -> list[str]:
         for thing in topology or shared_topology():
             if isinstance(thing, Queue) and not thing.name.startswith(DELAY_PREFIX):
-                self.place.queues.setdefault(thing.name, deque())
+                self.state.queues.setdefault(thing.name, deque())
         return []
 
     async def declare_work_queue(self, queue: str) -> str | None:
-        self.place.queues.setdefault(work_queue(queue), deque())
+        self.state.queues.setdefault(work_queue(queue), deque())
         return None
 
     async def remove(self, queues: Sequence[str]) -> list[str]:
         for queue in queues:
             if await self.passive(queue) == Depth(0, 0):
-                del self.place.queues[queue]
-        return [queue for queue in queues if queue not in self.place.queues]
+                del self.state.queues[queue]
+        return [queue for queue in queues if queue not in self.state.queues]
 
     async def passive(self, queue: str) -> Depth | None:
-        messages = self.place.queues.get(queue)
-        return None if messages is None else Depth(len(messages), len(self.place.reading(queue)))
+        messages = self.state.queues.get(queue)
+        return None if messages is None else Depth(len(messages), len(self.state.reading(queue)))
 
     async def depths(self, queues: Sequence[str]) -> list[Depth | None]:
         return [await self.passive(queue) for queue in queues]
@@ -192,7 +192,7 @@ class LocalPublisher(LocalConnection, Publisher):
         self._in_flight -= 1
         outcome = Publish.UNKNOWN
         if self.up:
-            outcome = Publish.CONFIRMED if self.place.route(message) or not message.mandatory else Publish.RETURNED
+            outcome = Publish.CONFIRMED if self.state.route(message) or not message.mandatory else Publish.RETURNED
         notify(done, outcome)
 
     async def flush(self, wait: float) -> bool:
@@ -205,8 +205,8 @@ class LocalPublisher(LocalConnection, Publisher):
 class LocalConsumer(LocalConnection):
     """Consumes queues. An epoch lasts from `start` to `close`, which requeues the unacknowledged deliveries."""
 
-    def __init__(self, place: str, name: str, on_up: OnUp | None) -> None:
-        super().__init__(place, name, on_up)
+    def __init__(self, broker_name: str, name: str, on_up: OnUp | None) -> None:
+        super().__init__(broker_name, name, on_up)
         self.epoch = 0
         self._tag = 0
         self._open: dict[int, tuple[Reader, Message]] = {}
@@ -218,12 +218,12 @@ class LocalConsumer(LocalConnection):
     async def start(self, wait: float | None = None, *, store: str | None = None) -> None:
         self.epoch += 1
         await super().start(wait, store=store)
-        self.place.move()
+        self.state.move()
 
     async def close(self) -> None:
         await self.cancel()
-        place = self._find()
-        place.subscribers = [each for each in place.subscribers if each[0] is not self]
+        state = self._find()
+        state.subscribers = [each for each in state.subscribers if each[0] is not self]
         self._give_back(sorted(self._open, reverse=True))
         self.epoch += 1
         await super().close()
@@ -236,16 +236,16 @@ class LocalConsumer(LocalConnection):
         self._find().subscribers.append((self, exchange, on_message))
 
     async def resize(self, queue: str, prefetch: int, *, priority: int = 0) -> None:
-        place = self._find()
-        for old in [each for each in place.readers if each.connection is self and each.queue == queue]:
-            place.readers.remove(old)  # the new reader does not count the deliveries of the old one
-            place.readers.append(Reader(self, queue, prefetch, old.on_message, priority))
-        place.move()
+        state = self._find()
+        for old in [each for each in state.readers if each.connection is self and each.queue == queue]:
+            state.readers.remove(old)  # the new reader does not count the deliveries of the old one
+            state.readers.append(Reader(self, queue, prefetch, old.on_message, priority))
+        state.move()
 
     async def cancel(self, queue: str | None = None) -> None:
-        place = self._find()
-        place.readers = [
-            each for each in place.readers if each.connection is not self or queue not in {None, each.queue}
+        state = self._find()
+        state.readers = [
+            each for each in state.readers if each.connection is not self or queue not in {None, each.queue}
         ]
 
     async def check(self) -> None:

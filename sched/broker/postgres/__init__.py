@@ -44,14 +44,16 @@ class StoreBroker:
             )
         self._store = opened
         self._lease, self._in_order = lease, in_order
-        self._connection: Callable[[str], AsyncStoreConnection] = (
+        self._connection_for: Callable[[str], AsyncStoreConnection] = (
             connections.connection if connections else opened.async_connection
         )
 
     def publisher(self, name: str, on_up: OnUp | None = None) -> StorePublisher:
-        return StorePublisher(self._store, self._connection(name.removeprefix("rota ")), name, on_up)
+        return StorePublisher(self._store, self._connection_for(name.removeprefix("rota ")), name, on_up)
 
     def consumer(self, name: str, on_up: OnUp | None = None) -> StoreConsumer:
-        consumer = StoreConsumer(self._store, self._connection(name.removeprefix("rota ")), name, on_up, self._lease)
+        consumer = StoreConsumer(
+            self._store, self._connection_for(name.removeprefix("rota ")), name, on_up, self._lease
+        )
         consumer.takes_copies = not self._in_order
         return consumer

@@ -128,7 +128,7 @@ class StoreConsumer(InStoreConnection):
         `_pass_on` notifies another consumer.
         """
         self._waiting: list[asyncio.Future[None]] = []
-        self._beat_at = self._look_at = 0.0
+        self._beat_at = self._poll_at = 0.0
         self._send_at = math.inf
         self._pause = FIRST_PAUSE
         self._depths: tuple[float, Sequence[str], list[Depth | None]] = 0.0, (), []
@@ -255,7 +255,7 @@ class StoreConsumer(InStoreConnection):
             for done in waiting:
                 done.set_result(None)
             with suppress(TimeoutError):
-                wakes_at = min(self._beat_at, self._look_at, self._send_at)
+                wakes_at = min(self._beat_at, self._poll_at, self._send_at)
                 async with asyncio.timeout(wakes_at - time.monotonic()):
                     await self._work.wait()
         self._send_at = 0.0
@@ -283,10 +283,10 @@ class StoreConsumer(InStoreConnection):
         if not known:
             raise Unreachable("the lease of this consumer has ended, so its messages have returned to their queues")
         if now >= self._beat_at:
-            self._beat_at, self._look_at = now + min(BEAT_SECONDS, lease / 3), 0.0
+            self._beat_at, self._poll_at = now + min(BEAT_SECONDS, lease / 3), 0.0
         self._announced = state
         if room.items() - before[1].items():
-            self._look_soon()
+            self._poll_soon()
         self._left |= {name for name, priority in before[1].items() if room.get(name, -math.inf) < priority}
         if ended:
             await self._connection.run(sql.end(ended, me))
@@ -296,9 +296,9 @@ class StoreConsumer(InStoreConnection):
             queues, self._left = list(self._left), set()
             await self._connection.run(sql.run("pass_on", sql.PASS_ON, queues=queues))
 
-    def _look_soon(self) -> None:
+    def _poll_soon(self) -> None:
         self._pause = FIRST_PAUSE
-        self._look_at = min(self._look_at, time.monotonic() + FIRST_PAUSE)
+        self._poll_at = min(self._poll_at, time.monotonic() + FIRST_PAUSE)
 
     async def _exchange(self) -> None:
         """Sends acks, nacks and rejects to the store, and polls for the readers that may have messages waiting."""
@@ -307,9 +307,9 @@ class StoreConsumer(InStoreConnection):
             await self._connection.run(
                 sql.run("give_back", sql.GIVE_BACK, me=self._me, ids=ids, queues=queues, properties=properties)
             )
-        if (now := time.monotonic()) >= self._look_at:
+        if (now := time.monotonic()) >= self._poll_at:
             self._pause = min(4 * self._pause, BEAT_SECONDS if self._hearing else DEAF_PAUSE)
-            self._look_at = now + self._pause
+            self._poll_at = now + self._pause
             for reader in self._readers.values():
                 reader.told = math.inf
         wanted = {name: (reader, most) for name, reader in self._readers.items() if (most := reader.wanted)}
@@ -317,16 +317,16 @@ class StoreConsumer(InStoreConnection):
             await self._take(wanted)
 
     async def _take(self, wanted: dict[str, tuple[_Reader, int]]) -> None:
-        looks, shared = [], set()
+        polls, shared = [], set()
         for name, (reader, most) in wanted.items():
             if most < reader.free:
                 shared.add(name)
-            looks.append({"name": name, "most": most, "priority": reader.priority, "low": str(reader.mark.start())})
+            polls.append({"name": name, "most": most, "priority": reader.priority, "low": str(reader.mark.start())})
             reader.told = 0
         acks, copies = array(self._acks), array(self._copies)
         self._acks, self._copies, self._send_at = [], set(), math.inf
         rows = await self._connection.run(
-            sql.run("take", sql.TAKE, again=False, me=self._me, acks=acks, copies=copies, queues=json.dumps(looks))
+            sql.run("take", sql.TAKE, again=False, me=self._me, acks=acks, copies=copies, queues=json.dumps(polls))
         )
         for name, group in groupby(rows if wanted else (), itemgetter(0)):
             (reader, most), found = wanted[name], list(group)
@@ -335,9 +335,9 @@ class StoreConsumer(InStoreConnection):
             taken = [row[4:] for row in found if row[4] is not None]
             reader.full = not reader.free or (len(taken) == most and name not in shared)
             if following is not None:
-                self._look_at = min(self._look_at, time.monotonic() + max(DUE_SECONDS, following - clock))
+                self._poll_at = min(self._poll_at, time.monotonic() + max(DUE_SECONDS, following - clock))
             if taken and (name in shared or not self._hearing):
-                self._look_soon()
+                self._poll_soon()
             if reader.full and reader.wanted:  # an ack has arrived meanwhile
                 self._work.set()
             for message in taken:
@@ -362,7 +362,7 @@ class StoreConsumer(InStoreConnection):
 
     async def _listen(self, tried: asyncio.Event) -> None:
         def hearing(now: bool) -> None:  # noqa: FBT001 - `Subscription` passes it by position
-            self._hearing, self._look_at = now, 0.0
+            self._hearing, self._poll_at = now, 0.0
             self._work.set()
             tried.set()
 

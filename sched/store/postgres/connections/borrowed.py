@@ -38,7 +38,7 @@ def run_on[T](connection: object, txn: Transaction[T], url: str) -> T:
         if isinstance(connection, sa.Connection) and connection.dialect.is_async:
             with suppress(sa.exc.MissingGreenlet):  # outside `run_sync` and the listeners of an async session
                 return _from_sync_side(connection, txn, url)
-        return run_now(_step(_borrow(connection, url), txn, url))
+        return run_now(_in_savepoint(_borrow(connection, url), txn, url))
     except Exception as error:
         _raise_for_sqlalchemy(connection, error)
         raise
@@ -49,7 +49,7 @@ def _from_sync_side[T](connection: sa.Connection, txn: Transaction[T], url: str)
     connection.exec_driver_sql("select 1")  # SQLAlchemy begins in asyncpg only with its first statement
 
     async def run(driver: object) -> T:
-        return await run_awaited(_step(await _borrow_async(driver, url), txn, url))
+        return await run_awaited(_in_savepoint(await _borrow_async(driver, url), txn, url))
 
     adapter: Any = connection.connection.dbapi_connection
     value: T = adapter.run_async(run)
@@ -61,13 +61,13 @@ async def run_on_async[T](connection: object, txn: Transaction[T], url: str) -> 
     if isinstance(connection, AsyncSession | async_scoped_session):
         connection = await connection.connection()
     try:
-        return await run_awaited(_step(await _borrow_async(connection, url), txn, url))
+        return await run_awaited(_in_savepoint(await _borrow_async(connection, url), txn, url))
     except Exception as error:
         _raise_for_sqlalchemy(connection.sync_connection if isinstance(connection, AsyncConnection) else None, error)
         raise
 
 
-def _step[T](connection: Borrowed, txn: Transaction[T], url: str) -> SyncOrAsync[T]:
+def _in_savepoint[T](connection: Borrowed, txn: Transaction[T], url: str) -> SyncOrAsync[T]:
     """Runs `txn` inside the caller's transaction, under a savepoint.
 
     With `txn.last`, the savepoint is not needed, because any error rolls back the caller's whole transaction.

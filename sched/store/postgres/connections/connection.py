@@ -55,7 +55,7 @@ def _can_retry(error: Exception) -> bool:
 class _Base:
     """The shared code of both connections. The connection opens when needed, and closes if its state is in doubt."""
 
-    _connection: Any = None
+    _driver: Any = None
     _session: Session
     _cursors: Cursors
     _incoming: selectors.BaseSelector
@@ -76,7 +76,7 @@ class _Base:
 
     @property
     def _kept(self) -> bool:
-        return self._connection is not None and not self._connection.closed
+        return self._driver is not None and not self._driver.closed
 
     def _transact[T](self, txn: Transaction[T], deadline: float) -> SyncOrAsync[T]:
         self._may_commit = False
@@ -86,8 +86,8 @@ class _Base:
             error.unknown |= self._may_commit
             raise
         finally:
-            if self._connection is not None:
-                self._connection.watch.request = ""
+            if self._driver is not None:
+                self._driver.watch.request = ""
 
     def _with_retries[T](self, txn: Transaction[T], deadline: float) -> SyncOrAsync[T]:
         days_missing = False
@@ -128,23 +128,23 @@ class _Base:
             yield asyncio.to_thread(self._hosts.survey)
         else:
             self._hosts.survey()
-        return bool(self._connection.left)
+        return bool(self._driver.left)
 
     def _once[T](self, txn: Transaction[T], deadline: float) -> SyncOrAsync[T]:
         kept = self._kept
-        connection = yield from self._open(deadline)
+        driver = yield from self._open(deadline)
         autocommit = self._session.autocommit(txn)
-        harmless, connection.committing = True, autocommit and self._hosts.several
+        harmless, driver.committing = True, autocommit and self._hosts.several
         try:
             if autocommit:
                 if kept and not txn.again and self._in_doubt():
-                    yield connection.execute("", prepare=False)
+                    yield driver.execute("", prepare=False)
                 self._used_at, harmless = time.monotonic(), txn.again
-                return (yield from self._autocommit(connection, txn))
+                return (yield from self._autocommit(driver, txn))
             if self._session.pooled:
-                yield connection.wait(connection.begin_lent(self._session.begin(txn).as_string()))
+                yield driver.wait(driver.begin_lent(self._session.begin(txn).as_string()))
             else:
-                yield connection.execute(self._session.begin(txn), prepare=False)
+                yield driver.execute(self._session.begin(txn), prepare=False)
         except psycopg.OperationalError:
             # The connection may have been lost since its last use. Nothing has been written if the test or `begin` failed.
             if not kept or not harmless:
@@ -153,8 +153,8 @@ class _Base:
             self._may_commit = autocommit and txn.again  # such a statement was sent without a test
             return (yield from self._once(txn, deadline))
         value = yield from driving(self._cursors, txn.queries())
-        connection.committing = True
-        yield connection.execute("rollback" if txn.dry else "commit", prepare=False)
+        driver.committing = True
+        yield driver.execute("rollback" if txn.dry else "commit", prepare=False)
         return value
 
     def _in_doubt(self) -> bool:
@@ -166,47 +166,47 @@ class _Base:
             return True
         return bool(self._incoming.select(0))
 
-    def _autocommit[T](self, connection: Any, txn: Transaction[T]) -> SyncOrAsync[T]:
+    def _autocommit[T](self, driver: Any, txn: Transaction[T]) -> SyncOrAsync[T]:
         """Runs a transaction without a transaction block."""
         if (choices := self._session.planner_choices(txn)) is not None:
-            yield connection.execute(choices, prepare=False)
+            yield driver.execute(choices, prepare=False)
         return (yield from driving(self._cursors, txn.queries()))
 
     def _open(self, deadline: float = math.inf) -> SyncOrAsync[Any]:
         """Opens the connection if necessary. Its waits end at `deadline`."""
-        if self._kept and self._connection.left:
+        if self._kept and self._driver.left:
             yield from self._drop()
         if not self._kept:
             try:
-                self._connection = yield from self._hosts.connect(self._kind, self._purpose, deadline, autocommit=True)
-                self._connection.deadline = min(deadline, time.monotonic() + self._seconds)
-                self._connection.watch.request = ""
-                yield from self._hosts.examine(self._connection)
-                self._session = Session(self._connection, self._purpose)
-                self._cursors, self._incoming = Cursors(self._connection), Selector()
-                self._incoming.register(self._connection.fileno(), selectors.EVENT_READ)
+                self._driver = yield from self._hosts.connect(self._kind, self._purpose, deadline, autocommit=True)
+                self._driver.deadline = min(deadline, time.monotonic() + self._seconds)
+                self._driver.watch.request = ""
+                yield from self._hosts.examine(self._driver)
+                self._session = Session(self._driver, self._purpose)
+                self._cursors, self._incoming = Cursors(self._driver), Selector()
+                self._incoming.register(self._driver.fileno(), selectors.EVENT_READ)
                 if (setup := self._session.setup()) is not None:
-                    yield self._connection.execute(setup, prepare=False)
+                    yield self._driver.execute(setup, prepare=False)
             except (psycopg.Error, OSError) as error:
                 yield from self._drop()
                 raise translate(error) from error
             except BaseException:  # cancelled or interrupted before the connection was examined and set up
                 yield from self._drop()
                 raise
-        self._connection.deadline, self._connection.committing = deadline, False
-        return self._connection
+        self._driver.deadline, self._driver.committing = deadline, False
+        return self._driver
 
     def _rollback(self) -> SyncOrAsync[None]:
         try:
             if self._kept:
-                yield self._connection.execute("rollback", prepare=False)
+                yield self._driver.execute("rollback", prepare=False)
         except psycopg.Error, OSError:
             yield from self._drop()
 
     def _drop(self) -> SyncOrAsync[None]:
-        connection, self._connection = self._connection, None
-        if connection is not None:
-            yield connection.close()
+        driver, self._driver = self._driver, None
+        if driver is not None:
+            yield driver.close()
 
 
 class AsyncPostgresConnection(_Base):
@@ -227,8 +227,8 @@ class AsyncPostgresConnection(_Base):
 
     async def driver_connection(self) -> AsyncConnection:
         """The connection, opened if necessary."""
-        connection: AsyncConnection = await run_awaited(self._open())
-        return connection
+        driver: AsyncConnection = await run_awaited(self._open())
+        return driver
 
     async def close(self) -> None:
         await run_awaited(self._drop())
@@ -255,8 +255,8 @@ class PostgresConnection(_Base):
         """
         self._hosts.lenders.discard(self)
         with self._lock:
-            connection: psycopg.Connection[Any] = run_now(self._open())
-        return connection
+            driver: psycopg.Connection[Any] = run_now(self._open())
+        return driver
 
     def lend(self, host: int, statements: bytes) -> list[PGresult] | None:
         """Runs statements for the watchdog, which checks silent connections, if a connection of its own is of no use.
@@ -266,10 +266,10 @@ class PostgresConnection(_Base):
         if self._process != os.getpid() or not self._lock.acquire(blocking=False):
             return None
         try:
-            if not self._kept or self._connection.host != host:
+            if not self._kept or self._driver.host != host:
                 return None
-            self._connection.deadline = time.monotonic() + ANSWER_SECONDS
-            results: list[PGresult] = self._connection.wait(self._connection.ask(statements))
+            self._driver.deadline = time.monotonic() + ANSWER_SECONDS
+            results: list[PGresult] = self._driver.wait(self._driver.ask(statements))
         except psycopg.Error, OSError:
             run_now(self._drop())
             return None

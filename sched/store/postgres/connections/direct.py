@@ -28,16 +28,16 @@ class ListenConnection:
 
     def driver_connection(self) -> SyncOrAsync[Any]:
         """Opens a connection that receives notifications. Returns None behind a pooler, if there is no direct URL."""
-        connection = yield self._own.driver_connection()
+        driver = yield self._own.driver_connection()
         if not self._own.pooled:
-            return connection
+            return driver
         return (yield from self.direct_connection()) if self._direct else None
 
     def direct_connection(self) -> SyncOrAsync[Any]:
         """Raises UsageError if the direct URL leads to another database, and Unreachable if it is of no use now."""
         key = secrets.randbits(63)
         try:
-            connection = yield self._direct.driver_connection()
+            driver = yield self._direct.driver_connection()
             if self._direct.pooled:
                 raise Unreachable("it leads to a pooler in transaction mode")
             yield self._direct.run(_lock("pg_try_advisory_lock", key))
@@ -50,7 +50,7 @@ class ListenConnection:
         if elsewhere:
             raise UsageError("ROTA_STORE_DIRECT leads to another database or server than the store's URL")
         yield self._own.close()
-        return connection
+        return driver
 
     def close(self) -> SyncOrAsync[None]:
         yield self._own.close()

@@ -214,7 +214,7 @@ class Hosts:
         return run_now(self._dial(Connection, host, "check", math.inf, role=False, place=options))
 
     def _borrow(self, host: int, statements: bytes) -> list[PGresult] | None:
-        return next(filter(None, (connection.lend(host, statements) for connection in list(self.lenders))), None)
+        return next(filter(None, (lender.lend(host, statements) for lender in list(self.lenders))), None)
 
     def _is_left(self, host: int, opened: float, connection: psycopg.BaseConnection[Any]) -> bool:
         if self._left[host] > opened:

@@ -47,8 +47,8 @@ class Subscription:
 class Listener:
     """Serves the subscriptions of one event loop. It keeps a connection only while there is a subscription."""
 
-    def __init__(self, connection: Callable[[], ListenConnection]) -> None:
-        self._connection = connection
+    def __init__(self, new_connection: Callable[[], ListenConnection]) -> None:
+        self._new_connection = new_connection
         self._subscriptions: list[Subscription] = []
         self._task: asyncio.Task[None] | None = None
         self._wake = asyncio.Event()
@@ -73,7 +73,7 @@ class Listener:
                 await asyncio.wait([task])
 
     async def _run(self) -> None:
-        connection, warned = self._connection(), False
+        connection, warned = self._new_connection(), False
         while True:
             try:
                 if (driver := await run_awaited(connection.driver_connection())) is None:
@@ -90,29 +90,29 @@ class Listener:
                 each.hearing(False)
             await asyncio.sleep(AGAIN_SECONDS)
 
-    async def _serve(self, connection: AsyncConnection) -> None:
+    async def _serve(self, driver: AsyncConnection) -> None:
         """Listens for the current subscriptions. Returns when another host has become the primary."""
         served, alarm = list[Subscription](), asyncio.Event()
         with watchdog.on_silence(alarm), watchdog.on_silence(self._wake):
-            while not connection.left:
+            while not driver.left:
                 before, served = served, list(self._subscriptions)
                 changes = "" if served == before else "; ".join([_FORGET, *(each.statements for each in served)])
                 alarm.clear()
-                await connection.command(changes, time.monotonic() + PATIENCE)
+                await driver.command(changes, time.monotonic() + PATIENCE)
                 for each in self._subscriptions if changes else ():
                     each.hearing(each in served)
-                await self._receive(connection, lambda: alarm.is_set() or served != self._subscriptions)  # noqa: B023 - called at once
+                await self._receive(driver, lambda: alarm.is_set() or served != self._subscriptions)  # noqa: B023 - called at once
 
-    async def _receive(self, connection: AsyncConnection, interrupted: Callable[[], bool]) -> None:
+    async def _receive(self, driver: AsyncConnection, interrupted: Callable[[], bool]) -> None:
         """Passes on notifications until the next ping is due. The driver's own iterator would wake up ten times a second."""
-        loop, wake, socket = asyncio.get_running_loop(), self._wake, connection.fileno()
-        ping_at = loop.time() + (AGAIN_SECONDS if connection.is_left else watchdog.PING_SECONDS)
+        loop, wake, socket = asyncio.get_running_loop(), self._wake, driver.fileno()
+        ping_at = loop.time() + (AGAIN_SECONDS if driver.is_left else watchdog.PING_SECONDS)
         errors: list[Exception] = []
 
         def read() -> None:
             try:
-                connection.pgconn.consume_input()
-                self._pass_on(connection)
+                driver.pgconn.consume_input()
+                self._pass_on(driver)
             except Exception as error:  # noqa: BLE001 - the task raises it
                 loop.remove_reader(socket)
                 errors.append(error)
@@ -132,8 +132,8 @@ class Listener:
         if errors:
             raise errors[0]
 
-    def _pass_on(self, connection: AsyncConnection) -> None:
-        while note := connection.pgconn.notifies():
+    def _pass_on(self, driver: AsyncConnection) -> None:
+        while note := driver.pgconn.notifies():
             for each in self._subscriptions:
                 if note.relname.decode() in each.channels:
-                    each.hear(note.extra.decode(connection.info.encoding))
+                    each.hear(note.extra.decode(driver.info.encoding))

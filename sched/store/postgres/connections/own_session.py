@@ -53,8 +53,8 @@ def keeps_its_session(connection: Any, process: int, other: Any) -> SyncOrAsync[
     if (yield from process_of(connection)) != process:
         return False
     others = set[int | None]()
-    for turns in (2, 1, 1):
-        for _ in range(turns):
+    for repeats in (2, 1, 1):
+        for _ in range(repeats):
             others.add((yield from _tried(process_of(other))))
             if len(others) > 1 or others & {process, None}:
                 return False
@@ -86,8 +86,8 @@ def _hears(connection: Any, other: Any, channel: str) -> SyncOrAsync[bool]:
     return True
 
 
-def _tried(work: SyncOrAsync[Any]) -> SyncOrAsync[Any]:
+def _tried(code: SyncOrAsync[Any]) -> SyncOrAsync[Any]:
     """The result, or None after an error or at the deadline."""
     with suppress(psycopg.Error, OSError):
-        return (yield from work)
+        return (yield from code)
     return None

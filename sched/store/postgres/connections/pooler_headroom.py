@@ -64,7 +64,7 @@ class Headroom:
         end = time.monotonic() + WAIT_SECONDS
         self._log_in(connection)
         while time.monotonic() < end:
-            if not self._take_turn():
+            if not self._start_trying():
                 _wait(connection, Future(), PAUSES[0])
                 continue
             try:
@@ -95,7 +95,7 @@ class Headroom:
         if not probe.done():
             _wait(connection, probe, until - time.monotonic())
 
-    def _take_turn(self) -> bool:
+    def _start_trying(self) -> bool:
         with self._lock:
             now = time.monotonic()
             if now < self._closed_until or (self._trying and now < self._crowded_until):

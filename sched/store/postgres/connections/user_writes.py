@@ -27,7 +27,7 @@ from rota.sched.store.postgres.versions import FUNCTIONS
 from rota.sched.store.user_writes import Patience, Write, WriteFailed, execute, execute_each
 lazy from psycopg.pq.abc import PGresult
 
-TURN = 0x726F_7461_7772_6974
+COMMIT_LOCK = 0x726F_7461_7772_6974
 """The advisory lock with which groups commit one at a time for a while, after a conflict: `rotawrit` in ASCII."""
 _OWN = {
     **dict.fromkeys(("enable_seqscan", "enable_hashjoin", "enable_mergejoin", "enable_bitmapscan", "jit"), "off"),
@@ -69,7 +69,10 @@ def before_completion(patience: Patience) -> str:
     settings = [f"set local {name} = {value}" for name, value in _OWN.items()]
     settings.append(f"set local idle_in_transaction_session_timeout = {IDLE_SECONDS * 1000}")
     if patience.turn is not None:
-        settings += [f"set local lock_timeout = {patience.turn * 1000:.0f}", f"select pg_advisory_xact_lock({TURN})"]
+        settings += [
+            f"set local lock_timeout = {patience.turn * 1000:.0f}",
+            f"select pg_advisory_xact_lock({COMMIT_LOCK})",
+        ]
     return "; ".join(settings)
 
 

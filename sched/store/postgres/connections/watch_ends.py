@@ -46,8 +46,8 @@ _CHANNEL = "rota_"
 class EndWatcher(Watcher):
     """Watches the jobs of one client in one process."""
 
-    def __init__(self, connection: Callable[[], ListenConnection]) -> None:
-        self._connection = connection
+    def __init__(self, new_connection: Callable[[], ListenConnection]) -> None:
+        self._new_connection = new_connection
         self._lock = threading.Lock()
         self._callers: dict[str, list[Callable[[], None]]] = {}
         self._thread: tuple[threading.Thread, socket.socket] | None = None
@@ -117,7 +117,7 @@ class EndWatcher(Watcher):
 
     def _listen(self, pokes: socket.socket) -> bool:
         """Serves the callers on one connection. Returns False at once if no connection would get notifications."""
-        connection = self._connection()
+        connection = self._new_connection()
         try:
             if driver := run_now(connection.driver_connection()):
                 self._serve(driver, pokes)
@@ -125,31 +125,31 @@ class EndWatcher(Watcher):
         finally:
             run_now(connection.close())
 
-    def _serve(self, connection: psycopg.Connection[object], pokes: socket.socket) -> None:
+    def _serve(self, driver: psycopg.Connection[object], pokes: socket.socket) -> None:
         """Listens for the jobs that callers wait for. Returns after a while without callers, when it watches no job."""
         watched, heard = set[str](), list[str]()
         busy_at = sent_at = time.monotonic()
-        connection.add_notify_handler(lambda note: heard.append(note.channel))
+        driver.add_notify_handler(lambda note: heard.append(note.channel))
         with selectors.DefaultSelector() as selector:
             selector.register(pokes, selectors.EVENT_READ)
-            selector.register(connection.fileno(), selectors.EVENT_READ)
+            selector.register(driver.fileno(), selectors.EVENT_READ)
             while True:
                 with self._lock:
                     wanted = set(islice(self._callers, MOST_JOBS))
                 if wanted != watched or (wanted and time.monotonic() >= sent_at + watchdog.PING_SECONDS):
                     sent_at = time.monotonic()  # without changes, the empty statement is a ping
-                    connection.deadline = sent_at + PATIENCE  # type: ignore[attr-defined]
+                    driver.deadline = sent_at + PATIENCE  # type: ignore[attr-defined]
                     changes = [*_each(_FORGET, watched - wanted), *_each(_WATCH, wanted - watched)]
-                    connection.execute(sql.SQL("; ").join(changes), prepare=False)
+                    driver.execute(sql.SQL("; ").join(changes), prepare=False)
                 busy_at = time.monotonic() if wanted or watched else busy_at
-                while note := connection.pgconn.notifies():
+                while note := driver.pgconn.notifies():
                     heard.append(note.relname.decode())
                 self._tell({*(wanted - watched), *(channel.removeprefix(_CHANNEL) for channel in heard)})
                 watched, heard[:] = wanted, []
                 if not wanted and time.monotonic() >= busy_at + self._linger:
                     return
                 for ready, _ in selector.select(watchdog.PING_SECONDS if wanted else self._linger):
-                    pokes.recv(4096) if ready.fileobj is pokes else connection.pgconn.consume_input()
+                    pokes.recv(4096) if ready.fileobj is pokes else driver.pgconn.consume_input()
 
     def _tell(self, jobs: Iterable[str]) -> None:
         with self._lock:

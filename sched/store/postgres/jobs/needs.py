@@ -282,7 +282,7 @@ def _noted(rows: list[Any]) -> tuple[int, list[Failure]]:
     return rows[0][0], [Failure(*row[1:]) for row in rows if row[1]]
 
 
-def _place(after: EdgeKey) -> dict[str, Any]:
+def _key_params(after: EdgeKey) -> dict[str, Any]:
     return dict(zip(("waiter", "place", "member"), after, strict=True))
 
 
@@ -337,7 +337,7 @@ def first_open(waiters: Sequence[str], each: int) -> Queries[list[OpenEdge]]:
 
 
 def open_after(after: EdgeKey | None, most: int) -> Queries[list[OpenEdge]]:
-    query = Query(OPEN_AFTER, {**_place(after), "most": most}) if after else Query(LAST_OPEN, {"most": most})
+    query = Query(OPEN_AFTER, {**_key_params(after), "most": most}) if after else Query(LAST_OPEN, {"most": most})
     return [OpenEdge(*row) for row in (yield query)]
 
 
@@ -377,7 +377,7 @@ def give_up(reasons: Mapping[str, str]) -> Queries[None]:
 
 
 def member_rows(after: EdgeKey, most: int, *, results: bool) -> Queries[list[Any]]:
-    rows = yield Query(MEMBERS, {**_place(after), "most": most, "results": results})
+    rows = yield Query(MEMBERS, {**_key_params(after), "most": most, "results": results})
     return [(*row, text_in_order(result, order)) for *row, result, order in rows]
 
 

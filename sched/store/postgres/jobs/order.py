@@ -210,7 +210,7 @@ def count_places(key: str, above: int, below: int) -> Queries[tuple[int, int, in
 
 
 def dead_places(most: int) -> Queries[list[tuple[LineEntry, int]]]:
-    return [(LineEntry(*place), last or 0) for *place, last in (yield Query(DEAD_PLACES, [most]))]
+    return [(LineEntry(*entry), last or 0) for *entry, last in (yield Query(DEAD_PLACES, [most]))]
 
 
 def heads() -> Queries[list[Head]]:

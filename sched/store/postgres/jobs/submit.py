@@ -253,8 +253,8 @@ def submit(
     # A stored calendar needs one, to stay locked until its schedule is stored.
     alone = len(jobs) == 1 and jobs[0].on_conflict == "refuse" and not getattr(jobs[0].when, "own_calendar", None)
     single = own_transaction and not repeated and (alone or all(job.plain for job in jobs))
-    steps = partial(_submit, store, jobs, repeated=repeated, always_wake=not own_transaction)
-    return Transaction("submit", steps, use_indexes=True, single=single)
+    queries = partial(_submit, store, jobs, repeated=repeated, always_wake=not own_transaction)
+    return Transaction("submit", queries, use_indexes=True, single=single)
 
 
 def _submit(

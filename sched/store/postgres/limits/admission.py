@@ -160,14 +160,14 @@ next as materialized (
   left join lateral (select j.paused, {ALONE} as alone from rota.job j where j.id = r.id offset 0) j on true
 ),
 {kinds("next")},
-turn as materialized (
+checked as materialized (
   select place, paused, limit_group, coalesce({gates("next", "id", "alone", batch=True)} = limit_group collate "C", false) as starts from next
 )
 update rota.run r set state = 'waiting', waits_for = null, dispatch = case when x.starts then nextval('rota.number') end,
   promoted_at = null, scheduler = %(node)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,
   ready_at = case when not x.starts then clock_timestamp() end, limit_group = case when x.starts then r.limit_group end,
   paced = x.limit_group = any(%(paced)s::text[])
-from turn x where r.ctid = x.place and {FREE}
+from checked x where r.ctid = x.place and {FREE}
 returning x.limit_group, dispatch, job_id::text, {tick("scheduled_for")}, queue, left(handler, 100), left(tenant, 100), x.paused
 """
 
@@ -191,7 +191,7 @@ def held_groups(most: int) -> Queries[list[HeldGroup]]:
 
 
 def held_between(low: str, high: str, most: int) -> Queries[list[str]]:
-    return [gates for (gates,) in (yield Query(BETWEEN, {"low": low, "high": high, "most": most}))]
+    return [limit_group for (limit_group,) in (yield Query(BETWEEN, {"low": low, "high": high, "most": most}))]
 
 
 def held_in(gates: Sequence[str], most: int) -> Queries[list[HeldGroup]]:
@@ -221,24 +221,26 @@ def free_jobs(ids: Sequence[str]) -> Queries[set[str]]:
 def admit(  # noqa: PLR0913, PLR0917 - as `LaneStore` declares it
     store: Base, node: int, bookmarks: Bookmarks, queues: Collection[str], now: datetime, most: int
 ) -> Queries[Admitted]:
-    turns = yield from look(store, bookmarks, queues, now, most)
+    admission = yield from look(store, bookmarks, queues, now, most)
     rows = []
-    ways = {group: BEGUN_FIRST if group.begun else PROBE if group in turns.probes else ADMIT for group in turns.take}
+    ways = {
+        group: BEGUN_FIRST if group.begun else PROBE if group in admission.probes else ADMIT for group in admission.take
+    }
     for statement in (ADMIT, PROBE, BEGUN_FIRST):
-        if take := {group: n for group, n in turns.take.items() if ways[group] is statement}:
+        if take := {group: n for group, n in admission.take.items() if ways[group] is statement}:
             params = {
                 "node": node,
                 "groups": quoted(each.limit_group for each in take),
                 "numbers": array(take.values()),
+                "priorities": array(each.priority for each in take),
             }
-            params["priorities"] = array(each.priority for each in take)
-            rows += yield Query(statement, params | {"paced": quoted(turns.paced)})
-    given = {Dispatch(number, *run): limits for limits, number, *run, _ in rows if number}
+            rows += yield Query(statement, params | {"paced": quoted(admission.paced)})
+    given = {Dispatch(number, *run): limit_group for limit_group, number, *run, _ in rows if number}
     paused = yield from hold_paused([Dispatch(*run) for _, *run, doubtful in rows if doubtful and run[0]])
     found = [run for run in given if (run.job_id, run.scheduled_for) not in paused]
-    if states := turns.states_after(given[run] for run in found):
+    if states := admission.states_after(given[run] for run in found):
         rests = Jsonb({name: split_state(state)[0] for name, state in states.items()})
         unpaused = [name for name, state in states.items() if "until" not in state]
         yield Query(STATES, {"states": rests, "names": list(states), "unpaused": unpaused})
-    wait = 0.0 if len(found) < len(rows) or len(rows) >= most else turns.wait
+    wait = 0.0 if len(found) < len(rows) or len(rows) >= most else admission.wait
     return Admitted(found, wait, any_ready=len(given) < len(rows))

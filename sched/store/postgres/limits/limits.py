@@ -166,4 +166,4 @@ def renew_gates(after: Sequence[str] | None, most: int) -> Queries[Progress]:
 def outdated(take: Mapping[HeldGroup, int]) -> Queries[set[str]]:
     groups = {"groups": [group.limit_group for group in take], "priorities": [group.priority for group in take]}
     rows = yield Query(OUTDATED, {**groups, "numbers": list(take.values())})
-    return {limits for (limits,) in rows}
+    return {limit_group for (limit_group,) in rows}

@@ -38,7 +38,7 @@ from rota.sched.store.postgres.reading.list_tables import (
     tests_of,
     values_of,
 )
-from rota.sched.store.postgres.reading.search import step
+from rota.sched.store.postgres.reading.search import search_window
 from rota.sched.store.postgres.reading.timeline import AFTER, timeline
 from rota.sched.store.postgres.runs.earlier import REACHED
 from rota.sched.store.postgres.upkeep.overdue import STATUS
@@ -194,7 +194,7 @@ def find(store: Base, kind: RowKind, which: Filter) -> Queries[Page]:
     if which.page is not None:
         return (yield from _next_page(kind, which))
     if kind == "cause" or (which.recent and which.jobs is None):
-        return (yield from step(kind, which))
+        return (yield from search_window(kind, which))
     return Page((yield from rows(kind, which)))
 
 

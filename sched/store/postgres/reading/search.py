@@ -111,7 +111,7 @@ class _Stretch:
         return Page([], cursor(self.walk.name, key), since=reached, searched=rows)
 
 
-def step(kind: RowKind, which: Filter) -> Queries[Page]:
+def search_window(kind: RowKind, which: Filter) -> Queries[Page]:
     """Lists or counts the matches among the next rows. For the kind `cause`, it groups dead runs."""
     of_rows: RowKind = "dead" if kind == "cause" else kind
     now = yield from _prepare("index")

@@ -465,10 +465,10 @@ def _settle(ends: Iterable[End], dropped: list[RunKey] | None = None) -> Queries
 
 def _notify(rows: Iterable[tuple[int, str | None]]) -> Queries[None]:
     """Notifies the schedulers if runs with limits have given up their slots."""
-    limits = "".join(each or "" for _, each in rows)
-    if JOB in limits:  # a schedule may be waiting for the end of this run
+    limit_groups = "".join(each or "" for _, each in rows)
+    if JOB in limit_groups:  # a schedule may be waiting for the end of this run
         yield Query(f"notify {WAKE_CHANNEL}")
-    elif limits:
+    elif limit_groups:
         yield Query(f"notify {WAKE_CHANNEL}, '{SLOT_NOTE}'")
 
 

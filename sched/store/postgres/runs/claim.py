@@ -184,7 +184,7 @@ ready as materialized (
   limit %(limit)s
 ),
 {kinds("ready")},
-turn as materialized (
+gated as materialized (
   select ready.*, {gates("ready", "id", alone("ready"), batch=True)} as limit_group from ready
 ),
 given as (
@@ -193,7 +193,7 @@ given as (
     owner = null, retry_at = null, ready_at = null, waits_for = case when x.limit_group is not null then 'limit' end,
     dispatched_at = clock_timestamp(), limit_group = x.limit_group, promoted_at = null,
     claimed_at = greatest(case when r.state = 'sleeping' then r.ready_at else r.claimed_at end, case when r.attempt = 0 then now() - interval '1 min' end)
-  from turn x where {SAME_RUN} returning x.ready_at as was_ready, r.*
+  from gated x where {SAME_RUN} returning x.ready_at as was_ready, r.*
 )
 select now(), was_ready, limit_group, {DISPATCH}, false, {_ANY_LIMIT} from me left join given on true
 """
@@ -257,7 +257,7 @@ def _taken(statement: str, node: int, params: Mapping[str, object]) -> Queries[T
     rows = if_live(node, (yield Query(statement, params)))
     now, *_, full, any_limit = rows[0]
     runs = [(Dispatch(*run), due_at) for _, due_at, _, *run, _, _ in rows if due_at is not None]
-    held = [limits for _, due_at, limits, number, *_ in rows if due_at is not None and number is None]
+    held = [limit_group for _, due_at, limit_group, number, *_ in rows if due_at is not None and number is None]
     return Taken(now, runs, {row[2] for row in rows if row[2]}, held, full, any_limit)
 
 

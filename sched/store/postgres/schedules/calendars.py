@@ -11,7 +11,7 @@ from rota.sched.store.transaction import Queries, Query
 
 _CALENDAR = "(schedule ->> 'calendar')"
 
-HOLD = "select name, definition from rota.hold_calendars(%s::text[])"
+LOCK_SHARED = "select name, definition from rota.hold_calendars(%s::text[])"
 WRITE = "insert into rota.calendar values (%s, %s) on conflict (name) do update set definition = excluded.definition"
 
 # Reads one entry of the index job_calendar for each calendar.
@@ -52,7 +52,7 @@ from (select array_agg(id::text) as ids, min(next_run_at) as at from moved) w
 
 
 def hold_calendars(names: Sequence[str]) -> Queries[list[Any]]:
-    return (yield Query(HOLD, [quoted(names)]))
+    return (yield Query(LOCK_SHARED, [quoted(names)]))
 
 
 def write_calendar(name: str, definition: str) -> Queries[None]:

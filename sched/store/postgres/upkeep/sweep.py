@@ -217,8 +217,8 @@ _MOVES = {
 @transaction(use_indexes=True, single=True, again=True)
 def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Queries[Swept]:
     """Runs one sweep. If there is nothing to do, a sweep is a single statement."""
-    turn = yield Query(TAKE_DUTY, {"lease": lease, "after": after})
-    scan, dead, any_line = turn[0] if turn else (False, [], False)
+    duty = yield Query(TAKE_DUTY, {"lease": lease, "after": after})
+    scan, dead, any_line = duty[0] if duty else (False, [], False)
     if any_line:
         yield from sweep_lines(store)
     if not (scan or dead):
