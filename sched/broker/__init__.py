@@ -28,7 +28,7 @@ def open_broker(  # noqa: PLR0913 - the options of one broker
 
     store: the URL of the store.
     lease: the duration of a consumer's lease, in seconds.
-    connections: the `NodeConnections` of a scheduler or worker. The broker then shares that process's connections to the store.
+    connections: a node's connections to the store (`NodeConnections`), which the broker then shares.
     in_order: consumers get the messages of a queue in the order of their publishes, which delays each by a poll.
     """
     if url == STORE:

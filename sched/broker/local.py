@@ -107,7 +107,7 @@ class BrokerState:
         return [each for each in self.readers if each.queue == queue and each.connection.up]
 
     def move(self) -> None:
-        """Delivers messages in the next turn of the event loop."""
+        """Delivers messages in the next iteration of the event loop."""
         if not self._moving:
             self._moving = True
             asyncio.get_running_loop().call_soon(self._move)
@@ -179,7 +179,7 @@ class LocalConnection:
 
 
 class LocalPublisher(LocalConnection, Publisher):
-    """Publishes messages. They are confirmed in the next turn of the event loop."""
+    """Publishes messages. They are confirmed in the next iteration of the event loop."""
 
     _in_flight = 0
 
@@ -197,7 +197,7 @@ class LocalPublisher(LocalConnection, Publisher):
 
     async def flush(self, wait: float) -> bool:
         del wait
-        while self._in_flight:  # noqa: ASYNC110 - publishes finish in the next turn of the event loop
+        while self._in_flight:  # noqa: ASYNC110 - publishes finish in the next iteration of the event loop
             await asyncio.sleep(0)
         return True
 

@@ -36,7 +36,7 @@ class BrokerConnection(Protocol):
     trouble: str | None
     """Why the connection is down."""
     login: str
-    """The user that this connection is logged in as. The broker checks the `user_id` of its messages against this name."""
+    """The user that has logged in. The broker checks the `user_id` of published messages against this name."""
 
     @property
     def foreign(self) -> Refused | None:
@@ -78,7 +78,7 @@ class Identifying(Protocol):
     """
 
     async def server_id(self, expected: str | None) -> str | None:
-        """Returns an id that all nodes of a cluster share, or None if it cannot be read. Raises Unreachable.
+        """Returns an id that all servers of a cluster share, or None if it cannot be read. Raises Unreachable.
 
         expected: the id that the caller expects, if any. The connection may use it as a hint.
         """
@@ -122,7 +122,9 @@ class Ordering(Protocol):
     """An optional interface of a consumer, to receive the messages of a queue in their order, however many processes want them."""
 
     async def consume_alone(self, queue: str, prefetch: int, on_message: OnMessage) -> None:
-        """Like `Consumer.consume`, but waits in the background while another process consumes the queue or holds its messages.
+        """Like `Consumer.consume`, but waits in the background while another process uses the queue.
+
+        A process uses the queue while it consumes it, or has unacknowledged messages from it.
 
         `nack` and `cancel` would let later messages overtake, so use `hand_over` and `close` instead.
         """

@@ -4,9 +4,9 @@
                                ^
     rota.delay.v1.17 ──> rungs ──> rota.delay.v1.due ──(unbound)──> rota.parked (fanout) ──> rota.stray ──> rota.parked
 
-The **delay ladder** holds a message for a number of seconds. Rung k is a queue whose messages all expire after 2**k seconds, so
-no message waits behind one with a longer delay. The routing key contains the delay as 18 binary digits, followed by the queue's
-name.
+A ladder of queues delays a message for a number of seconds. Rung k is a queue whose messages all expire after 2**k
+seconds, so no message waits behind one with a longer delay. The routing key contains the delay as 18 binary digits,
+followed by the queue's name.
 
 - Exchange k evaluates the digits k to 0. It sends the message straight to the rung of the highest set digit.
 - That rung dead-letters the message to exchange k-1, and so on, until no set digit is left.

@@ -142,7 +142,7 @@ async def test_a_nacked_delivery_is_redelivered(pair: Pair) -> None:
 @_pair
 async def test_the_deliveries_of_a_lost_consumer_return_to_their_queue(pair: Pair) -> None:
     got = await pair.collect(ack=False)
-    await pair.send("held")
+    await pair.send("unacked")
     await until(lambda: got)
     await pair.consumer.close()
     assert not pair.consumer.ack(got[0]), "its epoch has ended"
@@ -183,7 +183,7 @@ async def test_the_prefetch_of_a_consumer_can_be_changed(pair: Pair) -> None:
 @_pair
 async def test_a_cancelled_consumer_receives_nothing_more_but_can_still_ack(pair: Pair) -> None:
     got = await pair.collect(ack=False)
-    await pair.send("held")
+    await pair.send("unacked")
     await until(lambda: got)
     await pair.consumer.cancel()
     await pair.send("left")
@@ -191,7 +191,7 @@ async def test_a_cancelled_consumer_receives_nothing_more_but_can_still_ack(pair
     async with asyncio.timeout(BOUND):
         while await pair.publisher.passive(MAIL) != Depth(1, 0):  # noqa: ASYNC110 - as in `until`
             await asyncio.sleep(0.01)
-    assert bodies(got) == ["held"]
+    assert bodies(got) == ["unacked"]
 
 
 @_pair

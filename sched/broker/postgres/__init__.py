@@ -26,8 +26,7 @@ class StoreBroker:
 
     store: the URL of the store.
     lease: the duration of a consumer's lease, in seconds.
-    connections: the store connections of a scheduler or worker. If they are given, the broker shares them and ignores
-        `store`.
+    connections: a node's connections to the store. If they are given, the broker shares them and ignores `store`.
     in_order: as in `open_broker`.
     """
 

@@ -47,7 +47,7 @@ class Stored:
 
 
 class InStoreConnection:
-    """A `protocol.Connection` on a connection to the store. Its methods raise the store's errors.
+    """A `BrokerConnection` on a connection to the store. Its methods raise the store's errors.
 
     Use it only in the event loop in which `start` was called.
     """

@@ -1,10 +1,10 @@
 """The consumer of the Postgres broker. It polls the store for messages, and polls at once when it is notified.
 
-A consumer takes a message by writing its own id into the row's column `holder`. It keeps a *reader* for each queue.
+A consumer takes a message by writing its own id into the row's column `holder`. It keeps a `_Reader` for each queue.
 
-A consumer announces in its row of `rota.broker_consumer` for which queues it has *room*. It has room for a queue if its
-last poll (a "look" in the code) did not fill its prefetch. A publish notifies only consumers with room, so a backlog
-causes no notifications. A consumer without room polls again as soon as it acknowledges a message.
+A consumer announces in its row of `rota.broker_consumer` the queues for which its last poll did not fill its prefetch.
+A publish notifies only consumers that have announced such room, so a backlog causes no notifications. A consumer
+without room polls again as soon as it acknowledges a message.
 
 A publish that runs at the same time as an announcement may still see the previous announcement, and notify no one. So a
 consumer keeps polling after it has announced room, with growing pauses. Behind a connection pooler without a direct
@@ -94,9 +94,9 @@ class _Reader:
 class StoreConsumer(InStoreConnection):
     """Consumes queues in the store.
 
-    An *epoch* is the time in which the consumer has one id and lease. Any error of the store ends the epoch, and its
-    deliveries can no longer be acknowledged. The consumer then ends its old lease, which returns the unacknowledged
-    messages to their queues, and joins again with a new id.
+    The consumer has one id and one lease for each `epoch`. Any error of the store ends the epoch, and its deliveries
+    can no longer be acknowledged. The consumer then ends its old lease, which returns the unacknowledged messages to
+    their queues, and joins again with a new id.
     """
 
     takes_copies = True
@@ -211,7 +211,7 @@ class StoreConsumer(InStoreConnection):
         return found[0]
 
     async def _next_round(self) -> None:
-        """If the connection is up, waits until `_serve` has announced the current readers, but at most STABLE seconds."""
+        """Waits at most STABLE seconds until `_serve` has announced the current readers, if the connection is up."""
         if self.up:
             self._waiting.append(done := asyncio.get_running_loop().create_future())
             self._work.set()

@@ -1,4 +1,4 @@
-"""Tracks a *mark* for each queue: the time from which a read has to scan the index to find all waiting messages.
+"""Tracks for each queue the time from which a read has to scan the index to find all waiting messages (`Mark`).
 
 While any session keeps an old snapshot, Postgres cannot remove the index entries of deleted messages. A read from the
 start of the index would have to skip all these entries, so most reads start at the mark. Times of messages are seconds

@@ -1,7 +1,8 @@
 """The SQL statements of the Postgres broker.
 
 A message is a row that can be delivered from the time `visible_at`. Its `holder` is the consumer that has taken it. A
-consumer has *room* for a queue while its prefetch is not full, and *spare* room while several more messages fit.
+consumer lists a queue in its column `room` while its prefetch is not full, and in `spare` while several more messages
+fit.
 
 In the index of messages, each queue has two ranges: one for redelivered messages, and one for all others. Consumers
 read the range of redelivered messages first. So a message that returns to its queue goes to the front, although its

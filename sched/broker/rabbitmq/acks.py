@@ -7,9 +7,9 @@ Ack = tuple[int, bool]
 class AckWindow:
     """Tracks the unacknowledged deliveries of one channel.
 
-    A delivery is *open* until the consumer settles it. Tags rise in the order of delivery, across all queues of the
-    channel. `flush` returns one multiple ack for all settled deliveries below the lowest open one, and a single ack for
-    each other settled delivery. So a long run does not delay the acks of the short runs after it.
+    Tags rise in the order of delivery, across all queues of the channel. `flush` returns one multiple ack for all
+    settled deliveries below the lowest unsettled one, and a single ack for each other settled delivery. So a long run
+    does not delay the acks of the short runs after it.
 
     Unknown tags and tags that were already settled are ignored, because the broker would close the channel for them.
     """

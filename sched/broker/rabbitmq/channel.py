@@ -95,7 +95,7 @@ class Calls:
     async def remove(self, queue: str, tag: int) -> None:
         """Acknowledges a fetched message, and waits until its queue has taken that. Raises Unreachable.
 
-        A quorum queue holds back acks that come in a burst, and forgets them if the channel closes. It answers a fetch only
+        A quorum queue delays acks that come in a burst, and forgets them if the channel closes. It answers a fetch only
         after them. A message that this fetch gets returns to the queue when the channel closes.
         """
         try:

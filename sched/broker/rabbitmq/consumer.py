@@ -1,13 +1,13 @@
 """Consumes messages, on a connection that does nothing else.
 
-A delivery tag is valid only on its own channel, and RabbitMQ closes a channel that acknowledges an unknown tag. So each lifetime
-of the connection is an **epoch**, and each delivery records its epoch. The consumer ignores deliveries that are settled in a
-later epoch, because the broker has already requeued their messages.
+A delivery tag is valid only on its own channel, and RabbitMQ closes a channel that acknowledges an unknown tag. So each
+delivery records its `epoch`, which counts the lifetimes of the connection. The consumer ignores deliveries that are
+settled in a later epoch, because the broker has already requeued their messages.
 
 Brokers limit the consumers per channel, so a connection may have several channels. If one closes, the epoch ends.
 
-If the server cancels a consumer, the connection connects again. That happens after the ack timeout of RabbitMQ 4.3, or if the queue is
-deleted. Without the new connection, a late ack would revive a consumer on 4.3 that pika no longer knows.
+If the server cancels a consumer, `Consumer` reconnects. That happens after the ack timeout of RabbitMQ 4.3, or if the
+queue is deleted. Without the new connection, a late ack would revive a consumer on 4.3 that pika no longer knows.
 
 A queue whose order matters has one consumer at a time (`consume_alone`). A quorum queue counts a consumer until its
 messages are settled or back in the queue, where they keep their order. So the others wait until that count is zero.
@@ -109,9 +109,9 @@ class Consumer(RabbitConnection):
     async def consume(self, queue: str, prefetch: int, on_message: OnMessage) -> None:
         """Consumes a queue, also after reconnects, until `cancel`.
 
-        queue: the broker's name of the queue. Declare it in `on_up`. If it does not exist, the epoch ends and the connection
-            tries again. If a limit of the broker has prevented its declaration, the other queues continue, and this
-            queue's consumer starts once the queue is declared.
+        queue: the broker's name of the queue. Declare it in `on_up`. If it does not exist, the epoch ends and the
+            consumer reconnects. If a limit of the broker has prevented its declaration, the other queues continue, and
+            this queue's consumer starts once the queue is declared.
         prefetch: the most unacknowledged deliveries at a time.
 
         Raises UsageError if the queue is already being consumed.
@@ -207,7 +207,7 @@ class Consumer(RabbitConnection):
                     return
 
     def ack(self, delivery: Delivery) -> bool:
-        """Acknowledges a delivery. All acks of one turn of the event loop are sent together.
+        """Acknowledges a delivery. All acks of one iteration of the event loop are sent together.
 
         Returns False if the delivery belongs to an earlier epoch or was already settled.
         """

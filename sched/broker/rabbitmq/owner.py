@@ -1,9 +1,9 @@
 """Keeps two stores from using the same vhost or namespace, where they would consume each other's messages.
 
-The first node (scheduler or worker) that connects marks the vhost. It declares the exchange `rota.store`, with the
-store's id in the argument `alternate-exchange`. RabbitMQ compares this argument whenever the exchange is declared
-again. So RabbitMQ rejects nodes of another store, and its error contains the id of the owner. The exchange is
-internal, so no client can publish to it.
+The first Rota node that connects marks the vhost. It declares the exchange `rota.store`, with the store's id in the
+argument `alternate-exchange`. RabbitMQ compares this argument whenever the exchange is declared again. So RabbitMQ
+rejects the nodes of another store, and its error contains the id of the owner. The exchange is internal, so no client
+can publish to it.
 
 Each connection also binds a temporary queue to the exchange. A takeover deletes the exchange with the flag `if-unused`,
 which RabbitMQ refuses while the exchange has bindings. So another store cannot take over the vhost while a node of
@@ -30,7 +30,7 @@ SERVER_MARK = "rota.broker"
 _ID = "amq.gen-"
 """The prefix of a server's id in the argument `alternate-exchange`.
 
-RabbitMQ requires the permission to write to an alternate exchange, and nodes have it for names with this prefix.
+RabbitMQ requires the permission to write to an alternate exchange, and Rota's user has it for names with this prefix.
 Rota adds no namespace to such names, so they stay short. That matters because the id is read from an error text, which
 RabbitMQ cuts at 255 bytes.
 """
@@ -81,7 +81,7 @@ async def server_id(declarer: Declarer, expected: str | None) -> str | None:
 
 
 async def take_over(wire: Wire, address: BrokerAddress, store: str) -> None:
-    """Transfers the vhost to `store`. Raises Refused while nodes of its owner are connected."""
+    """Transfers the vhost to `store`. Raises Refused while schedulers or workers of its owner are connected."""
     with closing(Declarer(wire)) as declarer:
         try:
             return await claim(declarer, address, store)

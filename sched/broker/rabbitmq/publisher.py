@@ -61,8 +61,8 @@ class Publisher(RabbitConnection, protocol.Publisher):
     def publish(self, message: Outgoing, done: Callable[[Publish], None]) -> None:
         """Publishes a message, and later calls `done` with the outcome. Exceptions of `done` are logged.
 
-        The outcome is UNKNOWN if the connection is down, or goes down before the answer. Raises UsageError, without sending
-        anything, for a message that would make the broker close the channel.
+        The outcome is UNKNOWN if the connection is down, or goes down before the answer. Raises UsageError, without
+        sending anything, for a message that would make the broker close the channel.
         """
         if message.exchange not in EXCHANGES or len(message.body) > MAX_BODY:
             raise UsageError(f"{message!r} cannot be sent: its exchange is not Rota's, or it is over {MAX_BODY} bytes")

@@ -1,8 +1,8 @@
 """A broker connection that reconnects automatically.
 
-For each connection, a connection checks that the vhost belongs to this process's store (`owner.py`), calls `on_up` to declare
-the topology, opens its channels, and serves until the connection ends. Then it starts again. If a channel in use
-closes, the connection closes the whole connection.
+After each connect, `RabbitConnection` checks that the vhost belongs to this process's store (`owner.py`), calls `on_up`
+to declare the topology, opens its channels, and serves until the connection ends. Then it starts again. If a channel in
+use closes, it closes the whole connection.
 """
 
 import asyncio
@@ -48,9 +48,10 @@ _FINAL = (LoginRefused, ForeignVhost)
 class RabbitConnection:
     """An AMQP connection that stays up until it is closed. Use it only in the event loop in which `start` was called.
 
-    on_up: is awaited after each connect, and can declare the topology. If it raises, the connection connects again later.
+    on_up: is awaited after each connect, and can declare the topology. If it raises, another attempt follows.
 
-    Raises UsageError if the URL is invalid. The methods of `protocol.Connection` raise Unreachable while the connection is down.
+    Raises UsageError if the URL is invalid. The methods of `BrokerConnection` raise Unreachable while the
+    connection is down.
     """
 
     def __init__(self, url: str, name: str, *, namespace: str = "", on_up: OnUp | None = None) -> None:
@@ -78,16 +79,14 @@ class RabbitConnection:
     async def start(self, wait: float | None = None, *, store: str | None = None) -> None:
         """Starts to connect, and waits for the first attempt. Call this only once.
 
-        wait: the longest time to wait for the connection, in seconds. If it takes longer, the connection closes and this raises
-            Unreachable.
-        store: the id of the store to which the vhost has to belong. If the first attempt finds that it belongs to another store,
-            the connection closes and this raises ForeignVhost. Later attempts only report it in `foreign`.
+        wait: the longest time to wait, in seconds. After that, this closes the connection and raises Unreachable.
+        store: the id of the store to which the vhost has to belong. If the first attempt finds that it belongs to
+            another store, this closes the connection and raises ForeignVhost. Later attempts only report it in
+            `foreign`.
         """
         self._store, self.trouble = store, "still connecting for the first time"
         if (pika := logging.getLogger("pika")).level == logging.NOTSET:
-            pika.setLevel(
-                logging.CRITICAL
-            )  # pika logs each failed attempt several times, and the connection logs it once
+            pika.setLevel(logging.CRITICAL)  # pika logs each failed attempt several times, and `_run` logs it once
         self._task = asyncio.create_task(self._run(), name=f"broker connection {self.name}")
         try:
             async with asyncio.timeout(
@@ -284,7 +283,7 @@ class RabbitConnection:
         """Opens the channels of a subclass."""
 
     async def _renew(self) -> None:
-        """Called periodically to declare this connection's own objects again. If it raises, the connection reconnects."""
+        """Called periodically to declare this connection's own objects again. If it raises, `_run` reconnects."""
 
     def _adapt(self, error: LimitReached) -> None:
         """Called when a limit of the broker has ended a connection, so that a subclass keeps the next one within it."""

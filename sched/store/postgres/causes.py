@@ -1,6 +1,6 @@
-"""SQL for the *cause* of a dead run: its reason without the parts that vary, such as numbers.
+"""SQL that removes the parts that vary, such as numbers, from the reason of a dead run.
 
-Lists group dead runs by their cause, and a filter can select one.
+Lists group dead runs by the result, which they show as `cause`, and a filter can select one.
 """
 
 from rota.sched.model import dead

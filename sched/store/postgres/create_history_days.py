@@ -2,7 +2,7 @@
 
 Runs end all the time and insert into `rota.history`, while people may read it for a long time. An exclusive lock on
 `rota.history` would wait for all readers, and all inserts would wait behind the lock. A day is therefore created as a separate
-table and then attached, which needs no such lock. `drop_old_history.py` drops old days.
+table and then attached, which needs no such lock. `upkeep/drop_old_history.py` drops old days.
 """
 
 from rota.sched.store.transaction import Queries, Query, transaction

@@ -1,8 +1,9 @@
 """Keeps the order of the keys in users' dicts, which jsonb loses.
 
-A value's *order* is a list of key lists, which a text column beside the jsonb stores. It has only the sets of keys that jsonb
-would reorder, and is null for most values. Dicts with the same keys take their lists in turn, and the last list serves the rest.
-So a thousand rows of a table need one list. An order never adds, drops or changes a member, so a stale one does no harm.
+A text column beside the jsonb stores lists of keys (`order_of`). It has only the sets of keys that jsonb would reorder,
+and is null for most values. Dicts with the same keys take their lists one after the other, and the last list serves the
+rest. So a thousand rows of a table need one list. Restoring the order never adds, drops or changes an entry, so a stale
+column does no harm.
 """
 
 import json

@@ -48,7 +48,7 @@ _LIVE = """
 select kind, host, pid, version from rota.member m
 where state = 'live' and beat_at > clock_timestamp() - make_interval(secs => coalesce(to_jsonb(m) ->> 'lease_s', '15')::float8) order by id
 """
-"""The schedulers and workers (*nodes*) whose last heartbeat is recent enough for them to count as running.
+"""The nodes whose last heartbeat is recent enough for them to count as running.
 
 It reads `lease_s` through JSON, because the earliest schemas lack that column.
 """
@@ -57,7 +57,8 @@ It reads `lease_s` through JSON, because the earliest schemas lack that column.
 def upgrade(url: str) -> str:
     """Upgrades the schema in one transaction and under a lock. Returns its version, which may be that of the next release.
 
-    Raises NotMigrated if the schema is too new, Refused if nodes have to stop first, and Unreachable if a table stays locked.
+    Raises NotMigrated if the schema is too new, Refused if nodes have to stop first, and Unreachable if a table stays
+    locked.
     """
     engine = engines.engine(Hosts(f"postgresql://{url.partition('://')[2]}"), "migrate", 1)
     for _ in range(TRIES):

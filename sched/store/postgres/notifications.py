@@ -1,8 +1,8 @@
 """Receives the notifications that clients, schedulers and workers send.
 
 Behind a pooler in transaction mode LISTEN succeeds, but notifications never arrive. Without a direct URL, schedulers
-then check several times a second whether the server has committed anything. That costs a twentieth of a *poll*, their
-query for due jobs.
+then check several times a second whether the server has committed anything. That costs a twentieth of a poll for due
+jobs.
 """
 
 import asyncio

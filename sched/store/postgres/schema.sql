@@ -4,10 +4,9 @@
 -- `job` holds future work, `run` live runs, `history` ended runs, and `dead` runs that failed for good. A column that they share has its
 -- comment only where it first appears. A job id and a `scheduled_for` identify a run.
 --
--- A *tick* is one of the times for which a job is scheduled. A *block* is a handler's `ctx.transaction()`. A *member*
--- is a scheduler or worker, except under NEEDS and in `job`, where it is a job that another job waits for.
+-- The table `member` has the nodes. docs/glossary.md defines the terms.
 --
--- Contents: jobs and runs; keys, pauses, limits and rights; what workers announce; members and upkeep; the broker;
+-- Contents: jobs and runs; keys, pauses, limits and rights; what workers announce; nodes and upkeep; the broker;
 -- mailboxes and starts; events; notices; needs; order keys; waking the schedulers; steps and signals; first rows.
 
 create schema rota;
@@ -106,17 +105,17 @@ create table rota.run (
   expires_at timestamptz,                   -- no attempt may begin after this time; null for no limit
   catchup boolean not null default false,   -- whether it was claimed late
   missed integer default 0,                 -- ticks skipped between the previous run and this one
-  limit_group text collate "C",             -- the run's gates, as a JSON array: the queue, and each limit
-                                            -- with the run's key. The gate job:ID is open while that job has no run under way.
+  limit_group text collate "C",             -- a JSON array: the queue, and each limit with the run's key.
+                                            -- The gate job:ID is open while that job has no run under way.
                                             -- It is text, so that an index groups equal values, and finds them by prefix
   paced boolean not null default false,     -- one of its limits had a rate or hours when it was published, so its begin has to check them
   -- The message.
   waits_for text,                           -- why the run has no message: 'limit' or 'pause' while it is held, 'turn' while it waits behind
                                             -- its order key after a redrive, and 'time' or 'signal' while it sleeps with or without a timeout.
-                                            -- Null if at most `ready_at` or `retry_at` holds it
+                                            -- Null if at most `ready_at` or `retry_at` delays it
   ready_at timestamptz,                     -- a scheduler gives the run a new dispatch number then; null if none is planned
   dispatch bigint,                          -- the number in the run's one valid message; null if it has none
-  scheduler bigint,                         -- the member that gave this number
+  scheduler bigint,                         -- the scheduler that gave this number
   dispatched_at timestamptz,                -- when the run last got a new number; for its first number, see claimed_at
   audits smallint not null default 0,       -- how often its message was assumed lost
   unknown_since timestamptz,                -- when a worker of its queue first lacked its handler
@@ -276,8 +275,9 @@ create table rota.run_progress (
 -- KEYS, PAUSES, LIMITS AND RIGHTS
 
 -- Each tenant has its own keys and names. In the tables of keys and names, an empty `tenant` stands for none.
--- While tenants have a key, the row of that key without a tenant is its *guard*, and has no job. A submit without a tenant runs into
--- the guard, and only then has to look for tenants. A submit with a tenant locks the guard first (functions/guard_key.sql).
+-- While tenants have a key, a row without a tenant and without a job guards that key. A submit without a tenant runs
+-- into the guard, and only then has to look for tenants. A submit with a tenant locks the guard first
+-- (functions/guard_key.sql).
 create table rota.key (                     -- idempotency keys
   scope text not null,                      -- the AMQP sender whose message id is the key; empty for a key that a user has given
   key text not null,
@@ -454,7 +454,7 @@ create table rota.served (                  -- the queues that the workers of ea
 );
 
 
--- MEMBERS AND UPKEEP
+-- NODES AND UPKEEP
 
 -- `member` and `duty` have a few rows that are updated every second. They fit into a page or two if dead ones are removed quickly.
 create table rota.member (                  -- schedulers and workers
@@ -466,7 +466,7 @@ create table rota.member (                  -- schedulers and workers
   version text not null,
   started_at timestamptz not null default clock_timestamp(),
   beat_at timestamptz not null default clock_timestamp(),
-  lease_s double precision not null default 15,  -- a member whose last heartbeat is older than this can be declared dead
+  lease_s double precision not null default 15,  -- a node whose last heartbeat is older than this can be declared dead
   ended_at timestamptz,
   watermark bigint not null default 0,      -- the broker has confirmed all its dispatches up to this number
   wakes_at timestamptz,                     -- infinity while a scheduler is asleep, so that clients notify it
@@ -477,7 +477,7 @@ create index member_live on rota.member (id) where state = 'live';
 create index member_ended on rota.member (ended_at) where state <> 'live';
 
 create table rota.duty (                    -- tasks that one scheduler at a time performs, while it locks the task's row.
-                                            -- Handlers that add existing jobs to a batch take turns by updating the row `edges`
+                                            -- Handlers that add existing jobs to a batch update the row `edges`, so they run one at a time
   name text primary key,
   ran_at timestamptz not null default to_timestamp(0),
   told jsonb,                               -- the results of its last round
@@ -485,7 +485,7 @@ create table rota.duty (                    -- tasks that one scheduler at a tim
   looked_at timestamptz                     -- only for recovery: when a sweep last scanned the runs; null makes the next sweep scan
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_cost_delay = 0);
 
--- The store's id, in one row. Members compare it with the id that is recorded in the broker, so that two stores cannot
+-- The store's id, in one row. Nodes compare it with the id that is recorded in the broker, so that two stores cannot
 -- share one.
 create table rota.store (id uuid not null default gen_random_uuid());
 alter table rota.store replica identity full;
@@ -500,7 +500,7 @@ create table rota.migration (               -- one row, which `rota migrate` wri
 
 -- THE BROKER
 
-create table rota.broker_in_use (           -- one row: the broker that all members use
+create table rota.broker_in_use (           -- one row: the broker that all nodes use
   only_row boolean primary key default true constraint broker_once check (only_row),
   name text not null,
   since bigint not null default 0           -- messages with a lower dispatch number were sent to a former broker
@@ -681,7 +681,7 @@ create table rota.step (                    -- the stored results of a run's ste
   signal_name text,                         -- the one that has ended it
   checked_at timestamptz not null default clock_timestamp(),  -- once this is older than history is kept, housekeeping checks for the run
   outcome_number integer,                   -- its place in the order in which the handler gets the outcomes
-  after_outcome integer,                    -- the highest outcome_number that the handler had got when it began
+  after_outcome integer,                    -- the highest outcome number that the handler had got when it began
   call_of text,                             -- in the row of a call that has no result, the name of its step
   error text,                               -- the latest error of that call
   attempts integer,                         -- how often the call has failed

@@ -39,7 +39,7 @@ class Backend(NamedTuple):
 
     server: when the server started.
     known_at: a time at which the connection had this backend. A later backend may reuse the process id.
-    holding: for how long the backend is certainly the connection's.
+    holding: for how long the backend is known to belong to the connection.
         direct: until the backend ends.
         lent: until the end of the transaction in which a pooler or proxy has lent it.
         proxied: until the proxy loses the connection, which Rota cannot see. So Rota never ends such a backend.

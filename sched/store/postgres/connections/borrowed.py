@@ -115,7 +115,7 @@ _HOW_TO_BEGIN = {
 
 
 def _with_iso_dates[T](connection: Borrowed, txn: Transaction[T]) -> SyncOrAsync[T]:
-    """Runs the steps with DateStyle ISO, which Rota's converters require, and then restores the session's style."""
+    """Runs the queries with DateStyle ISO, which Rota's converters require, and then restores the session's style."""
     style = connection.date_style or "ISO"
     if style.startswith("ISO"):
         return (yield from driving(connection, txn.queries()))

@@ -1,17 +1,16 @@
-"""Connections: synchronous and asyncio connections that run transactions.
+"""Synchronous and asyncio connections that run transactions on Postgres.
 
-Both kinds share their code as generators (`SyncOrAsync`), which yield the result of each driver call and receive its value. On an
-asyncio connection that result is a coroutine, which the connection awaits first.
+Both kinds share their code as generators (`SyncOrAsync`), which yield the result of each driver call and receive its
+value. With asyncio that result is a coroutine, which `run` awaits first.
 
-A connection begins a transaction as session.py describes, runs its *steps* (a generator of queries) and commits. Some
-transactions run without a transaction block, which saves two round trips. After a deadlock or a serialization failure
-the connection tries again, a limited number of times. It also creates the history table for a day if that is missing. After a
-lost connection or a timeout the outcome is unknown. The connection then raises Unreachable, and the caller decides whether to
-repeat the transaction.
+`run` begins a transaction as session.py describes, executes its queries and commits. Some transactions run without a
+transaction block, which saves two round trips. After a deadlock or a serialization failure `run` tries again, a limited
+number of times. It also creates the history table for a day if that is missing. After a lost connection or a timeout
+the outcome is unknown. `run` then raises Unreachable, and the caller decides whether to repeat the transaction.
 
-A proxy or a restart may close a connection between two transactions. The connection normally finds that out when its first
-statement fails, and then reconnects and repeats the statement. That is unsafe for a statement that commits on its own
-and must not run twice. Before such a statement, the connection tests the connection if it may have been closed.
+A proxy or a restart may close the driver's connection between two transactions. `run` normally finds that out when its
+first statement fails, and then reconnects and repeats the statement. That is unsafe for a statement that commits on its
+own and must not run twice. Before such a statement, `run` tests a connection that may have been closed.
 """
 
 import asyncio
@@ -53,7 +52,7 @@ def _can_retry(error: Exception) -> bool:
 
 
 class _Base:
-    """The shared code of both connections. The connection opens when needed, and closes if its state is in doubt."""
+    """The shared code of both kinds. The driver's connection opens when needed, and closes if its state is in doubt."""
 
     _driver: Any = None
     _session: Session
@@ -226,7 +225,7 @@ class AsyncPostgresConnection(_Base):
             self._lock.release()
 
     async def driver_connection(self) -> AsyncConnection:
-        """The connection, opened if necessary."""
+        """The driver's connection, opened if necessary."""
         driver: AsyncConnection = await run_awaited(self._open())
         return driver
 
@@ -249,9 +248,9 @@ class PostgresConnection(_Base):
             return run_now(self._transact(txn, min(txn.deadline, time.monotonic() + self._seconds)))
 
     def driver_connection(self) -> psycopg.Connection[Any]:
-        """The connection, opened if necessary.
+        """The driver's connection, opened if necessary.
 
-        From now on the caller may use it at any time, so the connection no longer lends it to the watchdog (`lend`).
+        From now on the caller may use it at any time, so `lend` no longer offers it to the watchdog.
         """
         self._hosts.lenders.discard(self)
         with self._lock:
@@ -261,7 +260,7 @@ class PostgresConnection(_Base):
     def lend(self, host: int, statements: bytes) -> list[PGresult] | None:
         """Runs statements for the watchdog, which checks silent connections, if a connection of its own is of no use.
 
-        Returns None unless the connection has an idle connection to this host that answers.
+        Returns None unless the driver's connection is idle, leads to this host, and answers.
         """
         if self._process != os.getpid() or not self._lock.acquire(blocking=False):
             return None
@@ -283,7 +282,7 @@ class PostgresConnection(_Base):
 
 
 def driving[T](connection: Any, queries: Queries[T]) -> SyncOrAsync[T]:
-    """Runs steps on a connection, or on its `Cursors`. The caller begins and ends the transaction."""
+    """Runs queries on a connection, or on its `Cursors`. The caller begins and ends the transaction."""
     try:
         query = next(queries)
         while True:

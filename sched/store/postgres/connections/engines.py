@@ -40,7 +40,7 @@ def _url(hosts: Hosts) -> sa.URL:
 
 
 def _pool(size: int) -> dict[str, Any]:
-    # With LIFO, a few busy server processes do the work. That is faster than many that take turns.
+    # With LIFO, a few busy server processes do the work. That is faster than many that alternate.
     return {"pool_size": size, "max_overflow": 0, "pool_timeout": 30, "pool_use_lifo": True}
 
 

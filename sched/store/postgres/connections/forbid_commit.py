@@ -1,7 +1,8 @@
-"""Seals the transaction of a handler, so that only Rota can end it.
+"""Forbids a handler to commit or roll back its transaction, so that only Rota can end it.
 
-A commit_forbidden connection refuses `commit()` and `rollback()`, and the cursors of this module refuse SQL text that does the
-same. When the transaction ends, Rota always resets the session, so that no setting or lock reaches the next handler.
+While commits are forbidden, the connection refuses `commit()` and `rollback()`, and the cursors of this module refuse
+SQL text that does the same. When the transaction ends, Rota always resets the session, so that no setting or lock
+reaches the next handler.
 """
 
 from collections.abc import Iterator
@@ -23,7 +24,7 @@ lazy from psycopg.pq.abc import PGresult
 lazy from rota.sched.store.postgres.connections.pooler_headroom import Headroom
 
 _HOLDERS: WeakKeyDictionary[psycopg.BaseConnection[Any], Context | None] = WeakKeyDictionary()
-"""The connections that are commit_forbidden, each with the attempt that uses it."""
+"""The connections on which commits are forbidden, each with the attempt that uses it."""
 _RESET = b"""reset session authorization; reset role; reset all; close all; unlisten *; discard temp;
 select from pg_advisory_unlock_all(), pg_prepared_statement() where from_sql"""
 """Resets a session like DISCARD ALL, but keeps plans, cached sequence values and the driver's prepared statements.

@@ -3,11 +3,10 @@
 With several hosts, a new connection goes to the first host that accepts writes. The host that last did so is tried
 first.
 
-Silence alone does not show that a server is gone, because a statement may be slow. So a connection that has waited for
-a while requests a *survey*, in which a thread tries all hosts. If another host accepts writes and the connection's host
-does not, the process *leaves* the connection's host: it drops its connections there. If both accept writes, the process
-leaves the host with the older timeline. That host is a former primary which does not know of the promotion, and whose
-commits wait for a standby.
+Silence alone does not show that a server is gone, because a statement may be slow. So after a connection has waited for
+a while, a thread tries all hosts (`Hosts.survey`). If another host accepts writes and the connection's host does not,
+the process drops its connections to the latter. If both accept writes, the process leaves the host with the older
+timeline. That host is a former primary which does not know of the promotion, and whose commits wait for a standby.
 """
 
 import logging
@@ -82,7 +81,7 @@ class Hosts:
         self.pooled = False
         """Whether the latest connection may share its session with other clients of a pooler."""
         self.lenders = WeakSet[Any]()
-        """The `Connection` objects whose idle connection the watchdog can borrow, if a new one is of no use.
+        """Each `PostgresConnection` that the watchdog can borrow while it is idle, if a new one is of no use.
 
         The watchdog is a thread that asks the server whether a silent connection is still alive.
         """

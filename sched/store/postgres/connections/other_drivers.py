@@ -3,7 +3,7 @@
 An app sets up its connections with codecs of its own, for JSON, times and ids. These must not touch Rota's values. So only text
 passes through the driver. Rota's own converters (`loaders.py`) write each parameter as a literal, and read each value of a row.
 
-The classes here have the methods of `PlainRows`, so `driving` runs steps on them.
+The classes here have the methods of `PlainRows`, so `driving` runs queries on them.
 """
 
 import re

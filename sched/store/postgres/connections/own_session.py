@@ -4,7 +4,7 @@ A connection is direct if its backend has the process id that the driver receive
 transaction mode invents that id, but so do a pooler in session mode and proxies such as Neon's. A trial with a second
 connection distinguishes the first case from the others:
 
-1. The two connections take turns to query their process ids. This nearly always exposes a pooler in transaction mode,
+1. The two connections query their process ids alternately. This nearly always exposes a pooler in transaction mode,
    and leaves no state in its sessions.
 2. The first connection listens, and the second notifies. A notification reaches an idle client only if the client still
    has its session. Some poolers forward notifications themselves, so the session must also report the LISTEN.

@@ -4,7 +4,7 @@ Schedulers and workers need a server connection for their heartbeats, and to beg
 millisecond, so one spare connection is enough for all of them.
 
 Rota does not know the size of the pool. So a handler's transaction first begins, which takes a server connection. Then
-a *probe* pings the server on another client connection. If the probe gets no server connection, the transaction rolls
+a probe pings the server on another client connection. If the probe gets no server connection, the transaction rolls
 back to free its own, and waits. This needs no coordination between processes.
 """
 
@@ -40,7 +40,7 @@ CROWDED_SECONDS = 10.0
 
 
 class Headroom:
-    """Admits the transactions of one process. `connection` connects to the pooler at its first use."""
+    """Admits the transactions of one process. The probes use `connection`, which opens at its first use."""
 
     def __init__(self, connection: StoreConnection) -> None:
         self._connection = connection

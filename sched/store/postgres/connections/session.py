@@ -48,8 +48,8 @@ _SETTINGS = {
 }
 _SINCE_17 = {"transaction_timeout": "0"}
 _ISOLATION = "read committed"
-# The planner options that are off for a `use_indexes` transaction, so that it uses indexes. With fresh statistics of a
-# nearly empty table, the planner would otherwise scan the whole table.
+# The planner options that are off for a transaction with `use_indexes`. With fresh statistics of a nearly empty table,
+# the planner would otherwise scan the whole table.
 _CHOICES = ("enable_seqscan", "enable_hashjoin", "enable_mergejoin", "enable_bitmapscan")
 
 

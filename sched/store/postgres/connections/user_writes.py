@@ -1,6 +1,6 @@
 """Executes the writes that handlers have recorded with `ctx.write`, on a connection that has the user's settings.
 
-A worker completes a *group* of runs and executes their writes in one transaction.
+A worker completes several runs together, and executes the writes of the whole group in one transaction.
 
 Statements in SQL text go to libpq's pipeline directly. psycopg's own pipeline makes a system call for each statement,
 and does not report which statement has failed. The statements are prepared without a name, so they work through any
@@ -42,7 +42,7 @@ _KEPT = (
 )
 """The settings to restore between two runs, because RESET ALL skips them or clears values that the group needs."""
 _ROTAS = ",".join(FUNCTIONS)
-"""The names of Rota's functions. A pattern would cost each group more time than its steps.
+"""The names of Rota's functions. A pattern would cost each group more time than its queries.
 
 The schema alone does not identify them, because a role named `rota` creates its own functions there, too.
 """

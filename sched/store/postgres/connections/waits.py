@@ -24,9 +24,9 @@ lazy from psycopg.pq.abc import PGresult
 lazy from rota.sched.watchdog import Watch
 
 SUSPECT_SECONDS = 1.0, 10.0
-"""The shortest and the longest interval at which a waiting connection requests a *survey*.
+"""The shortest and the longest interval at which a waiting connection requests `Hosts.survey`.
 
-A survey checks whether another host has become the primary (`hosts.py`). The interval grows with the wait.
+That checks whether another host has become the primary. The interval grows with the wait.
 """
 POLL_SECONDS = 0.1
 _WATCH_SECONDS = 0.25
@@ -224,8 +224,8 @@ class _Waiting(psycopg.BaseConnection[Any]):
     def _has_to(self, method: str) -> bool:
         """Whether there is a transaction to end.
 
-        Raises if only Rota may end it (`commit_forbidden`). After Rota has ended such a transaction, SQLAlchemy commits or rolls
-        back once more, and that second call can be skipped.
+        Raises if commits are forbidden. After Rota has ended such a transaction, SQLAlchemy commits or rolls back once
+        more, and that second call can be skipped.
         """
         if self.commit_forbidden:
             raise forbidden(f"the driver's {method}()")

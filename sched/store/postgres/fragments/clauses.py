@@ -14,7 +14,7 @@ KEEP_ENDED = """insert into rota.ended_schedule (job_id, name, tenant, queue, ha
 LIVE_NODE = """me as materialized (
   select id from rota.member where id = %(node)s and state = 'live' for key share
 )"""
-"""Locks the caller's own node row, so that a node that was declared dead can neither claim jobs nor begin runs.
+"""Locks the node's own row, so that a node that was declared dead can neither claim jobs nor begin runs.
 
 KEY SHARE allows heartbeats. It conflicts with the FOR UPDATE lock that a sweep takes before it declares a node dead.
 """

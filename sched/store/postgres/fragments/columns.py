@@ -31,7 +31,7 @@ def columns(names: Iterable[str], of: str = "", /, **instead: str) -> str:
 
 
 COPIED, COPIED_TO_HISTORY = ((*names, "json_order") for names in (INHERITED, INHERITED_BY_HISTORY))
-"""The inherited columns, with the one that only this store needs (`key_order.py`)."""
+"""The inherited columns, with the one that only this store needs (`json_order.py`)."""
 JOB_TO_RUN = columns(COPIED)
 """The columns that a run copies from its job."""
 
@@ -58,8 +58,8 @@ def with_error(errors: str, entry: str) -> str:
 
     The list keeps the first failure and the latest entries, KEPT in total.
 
-    An *interruption* is an entry that is no failure of the handler, such as a lost worker. It replaces an entry of the
-    same type just before it. An entry can have the log lines of its attempt, but at most three entries keep theirs.
+    An entry that is no failure of the handler, such as a lost worker, replaces an entry of the same type just before
+    it. An entry can have the log lines of its attempt, but at most three entries keep theirs.
     """
     stamped = f"{entry} || jsonb_build_object('at', {tick('clock_timestamp()')})"
     shortened = f"{errors} - case when {errors} -> 0 ? 'interruption' then 0 else 1 end"

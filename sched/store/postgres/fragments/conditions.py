@@ -77,9 +77,10 @@ FREE = """(r.xmax = 0 or exists (select from rota.run o where o.job_id = any(arr
     and o.scheduled_for >= r.scheduled_for and o.scheduled_for <= r.scheduled_for for update skip locked))"""
 """False if another transaction has locked run `r`.
 
-A user's transaction can lock a run for as long as it likes (`on_conflict="replace"`), and must not hold up the rest of a batch.
-A row that no transaction has locked has no `xmax`. It skips the lookup, which would make begins and ends a quarter slower. A lock in
-the instant between that check and the write does hold up the batch, at most until the statement times out and is repeated.
+A user's transaction can lock a run for as long as it likes (`on_conflict="replace"`), and must not delay the other runs
+of the statement. A row that no transaction has locked has no `xmax`. It skips the lookup, which would make begins and
+ends a quarter slower. A lock in the instant between that check and the write does delay the other runs, at most until
+the statement times out and is repeated.
 """
 
 SAME_JOB = "j.id >= x.id and j.id <= x.id"

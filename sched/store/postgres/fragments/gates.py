@@ -61,10 +61,9 @@ def tenant_limit(run: str) -> str:
 
 
 def gates(run: str, job_id: str, alone: str, *, batch: bool = False) -> str:
-    """SQL for the *gates* of a run: a JSON text of its queue, and of each of its limits with its key.
+    """SQL for the limit group of a run, as JSON text. It is null if the run has no limits.
 
-    The column `limit_group` stores this text, which is null without limits. It mirrors
-    `rota.sched.model.limits.gates.gates`.
+    The column `limit_group` stores this text. It mirrors `rota.sched.model.limits.gates.gates`.
 
     alone: SQL for whether the runs of its job must not overlap.
     batch: the statement has the CTE `kinds`, from which to read the limits.
@@ -95,8 +94,8 @@ ALONE = "coalesce(j.schedule ->> 'overlap', 'allow') <> 'allow'"
 def alone(run: str) -> str:
     """SQL that is true if a run must not overlap others of its job. The row `run` has the job's id in its column `id`.
 
-    Once a schedule has ended, its overlap policy is gone, and only the column `limit_group` of its runs records that rule. A
-    dead run keeps the column for that reason.
+    Once a schedule has ended, its overlap policy is gone, and only the limit group of its runs records that rule. A
+    dead run keeps its limit group for that reason.
     """
     return f"""coalesce((select {ALONE} from rota.job j where j.id = {run}.id), exists (
       select from rota.run o where o.job_id >= {run}.id and o.job_id <= {run}.id and strpos(o.limit_group, '["{JOB}' || o.job_id) > 0))"""

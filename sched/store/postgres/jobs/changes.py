@@ -1,7 +1,7 @@
 """Statements for users' changes to stored jobs and queues (`sched/store/common/changes`).
 
-All times come from the store's clock. A scheduler's *claims* turn due jobs into runs. They read forward in time, so
-they can miss a job or run whose due time is set to the past (`sched/scheduler/lanes.py`).
+All times come from the store's clock. A scheduler's claims read forward in time, so they can miss a job or run whose
+due time is set to the past (`sched/scheduler/lanes.py`).
 """
 
 import json

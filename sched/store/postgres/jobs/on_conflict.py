@@ -1,7 +1,7 @@
 """Statements for `on_conflict` (`sched/store/common/on_conflict.py`).
 
-A *key* is an idempotency key. Its row in the table `key` names the job that has it. Replaced jobs and cancelled runs
-get no further attempt.
+The row of an idempotency key in the table `key` names the job that has it. Replaced jobs and cancelled runs get no
+further attempt.
 """
 
 from collections.abc import Collection, Iterable, Sequence

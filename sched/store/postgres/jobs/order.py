@@ -58,8 +58,7 @@ ADD_REDRIVEN = _add_places(
 # the lanes of these jobs, and a row of the kind TURNS if more notes may be left.
 # In a queue that has reached its cap (`closed`), the job keeps its place among the unclaimed jobs, unless its `expires`
 # has to count from now.
-# A scheduler claims only from its own share of all jobs (its *partitions*), so the statement
-# notifies the others of theirs.
+# A scheduler claims only from its own partitions, so the statement notifies the other schedulers of their jobs.
 GIVE_TURNS = f"""
 with noted as (
   delete from rota.order_note where ctid = any(array(

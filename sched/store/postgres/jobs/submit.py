@@ -1,9 +1,10 @@
 """Statements that store new jobs.
 
-One statement stores a batch of jobs. It contains only the parts that some job of the batch needs. The unused parts would make
-the submit of one plain job 1.5 times as expensive. A *plain* job runs once, and has no key, name, needs or order key.
-Most submits have one plain job, or many that differ only in their ids and arguments. These have a shorter statement,
-which takes their common values once.
+One statement stores a batch of jobs. It contains only the parts that some job of the batch needs. The unused parts
+would make the submit of one plain job 1.5 times as expensive.
+
+Most submits have one plain job (`NewJob.plain`), or many that differ only in their ids and arguments. These have a
+shorter statement, which takes their common values once.
 """
 
 import json

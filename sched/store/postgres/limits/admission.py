@@ -1,10 +1,10 @@
-"""Admission: starts *held* runs, which wait until their limits have room.
+"""Statements that start held runs once their limits have room.
 
-`rota.sched.model.limits.admission` decides which runs start. `sched/store/common/limits` defines the terms.
+`rota.sched.model.limits.admission` decides which runs start.
 
-A held run has no message and takes no slot. The index run_held finds a group, however many other runs are held.
+A held run has no message and takes no slot. The index run_held finds a limit group, however many other runs are held.
 
-Only one transaction at a time starts held runs or changes limits. It locks a row that exists for this purpose (`turns`
+Only one transaction at a time starts held runs or changes limits. It locks a row that exists for this purpose (`limits`
 in `rota.duty`), and only then reads which slots are free. If one statement did both, its snapshot would be older than
 the lock, and two schedulers could give away the same slot.
 """
@@ -43,7 +43,7 @@ group by 1, 2
 
 _PRIORITY = any_priority("r")
 
-# Counts the runs of each priority, up to the highest that these gates have.
+# Counts the runs of each priority, up to the highest that these limit groups have.
 _COUNTED = f"""
 select g.limit_group, x.held, {tick("x.since")}, p.priority from g cross join lateral generate_series(0, (
   select {_PRIORITY} from rota.run r where r.{HELD} and r.limit_group = g.limit_group order by 1 desc limit 1)) p(priority)
@@ -56,7 +56,7 @@ where x.held > 0
 
 
 def _first_group(condition: str) -> str:
-    """SQL for the gates of the first group that meets a condition.
+    """SQL for the first limit group that meets a condition.
 
     With `min()`, the planner was seen to read all held runs.
     """
@@ -141,9 +141,9 @@ where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or begun_at 
 def _admit(order: str, which: str = f"{_PRIORITY} = g.priority") -> str:
     """SQL that starts the first runs of the given groups, in this `order`.
 
-    It sets `claimed_at` to now, because the search for stuck runs skips old claims (ALIVE in fragments/conditions.py). If the
-    limits of a run have changed, the run does not start. It gets a `ready_at` of now, so that a scheduler takes it
-    again and computes its new gates (READY in claim.py).
+    It sets `claimed_at` to now, because the search for stuck runs skips old claims (ALIVE in fragments/conditions.py).
+    If the limits of a run have changed, the run does not start. It gets a `ready_at` of now, so that a scheduler takes
+    it again and computes its new limit group (READY in runs/claim.py).
 
     The statement selects the runs without locking them. A lock would leave an `xmax` in the row, and a worker's
     statements then need an extra lookup to see whether the row is still locked (FREE in fragments/conditions.py).

@@ -1,7 +1,4 @@
-"""Statements that pause and update *held* runs, which wait for a limit (`sched/store/common/limits/held.py`).
-
-In *admission*, a scheduler starts the held runs whose gates all have room (admission.py).
-"""
+"""Statements that pause and update held runs (`sched/store/common/limits/held.py`). admission.py starts them."""
 
 from collections.abc import Sequence
 

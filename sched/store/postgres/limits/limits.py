@@ -26,11 +26,10 @@ on conflict (name) do update set handlers = excluded.handlers, key = excluded.ke
   gauge_state = excluded.gauge_state
 """
 
-# A scheduler locks its own row while it *claims* due jobs, that is, turns them into runs. So CLAIMS waits for the
-# claims that do not know a new limit yet. WITHDRAW then invalidates the messages of published runs, so that their
-# limits are checked again. Running runs continue, but count towards their limits from now on. WITHDRAW also covers a
-# run that has lost its worker: that run waits for a new message (it has a `ready_at`), but the broker can still deliver
-# the old one.
+# A scheduler locks its own row while it claims jobs. So CLAIMS waits for the claims that do not know a new limit yet.
+# WITHDRAW then invalidates the messages of published runs, so that their limits are checked again. Running runs
+# continue, but count towards their limits from now on. WITHDRAW also covers a run that has lost its worker: that run
+# waits for a new message (it has a `ready_at`), but the broker can still deliver the old one.
 CLAIMS = "select id from rota.member where kind = 'scheduler' and state = 'live' order by id for update"
 WITHDRAW = f"""
 with x as materialized (

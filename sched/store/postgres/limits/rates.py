@@ -85,15 +85,17 @@ def keep_starts(seconds: float) -> Queries[None]:
 
 
 def count_starts[K](store: Base, starting: Mapping[K, tuple[str, str, str | None]]) -> Queries[dict[K, float]]:
-    """Records the starts of runs against their rate limits. `starting` has each run's `limit_group`, handler and NUMBERS.
+    """Records the starts of runs against their rate limits.
+
+    starting: each run's limit group, handler and NUMBERS.
 
     Returns the runs that are too early or have a closed limit, with the seconds that they have to wait.
     """
-    limits = yield from named_limits({name for gates, *_ in starting.values() for name, _ in gates_in(gates)})
+    limits = yield from named_limits({name for group, *_ in starting.values() for name, _ in gates_in(group)})
     limits = yield from with_hours(store, limits)
-    runs = {run: rates_of(limits, gates) for run, (gates, *_) in starting.items()}
+    runs = {run: rates_of(limits, group) for run, (group, *_) in starting.items()}
     ((now, latest),) = yield Query(READ, {"scopes": array(sorted({scope for each in runs.values() for scope in each}))})
-    closed = shut_out(limits, {run: gates for run, (gates, *_) in starting.items()}, datetime.fromtimestamp(now, UTC))
+    closed = shut_out(limits, {run: group for run, (group, *_) in starting.items()}, datetime.fromtimestamp(now, UTC))
     runs = {run: rates for run, rates in runs.items() if run not in closed}
     early, starts = pace(runs, latest or {}, now, {run: costs_of(limits, *each) for run, each in starting.items()})
     early |= closed

@@ -1,7 +1,6 @@
 """Lists and the status. None of these statements counts a large table.
 
-A *lane* is one partition of one queue. Its *low watermark* is a time before which it has no due jobs left, so a scan
-can start there (`sched/scheduler/lanes.py`).
+A scan of a lane starts at its low watermark, before which it has no due jobs left (`sched/scheduler/lanes.py`).
 """
 
 from collections import Counter
@@ -112,7 +111,10 @@ select q.name, n, n = %(each)s from unnest(%(queues)s::text[]) q(name), lateral 
 union all select queue, count(*)::int, sum(count(*)) over () > {COUNTED}
 from (select queue from rota.run where waits_for = 'pause' limit {COUNTED + 1}) x group by queue
 """
-"""The held runs of each queue, and whether the count has stopped early. A run's `limit_group` is a JSON array that begins with its queue."""
+"""The held runs of each queue, and whether the count has stopped early.
+
+A run's `limit_group` is a JSON array that begins with its queue.
+"""
 _RUN = f"state, queue, begun_at, {REACHED} as reached, coalesce(ready_at, retry_at) as at, waits_for"
 STATUS_RUNS = f"""
 select state, queue, count(*)::int, round(extract(epoch from clock_timestamp() - min(begun_at))::numeric, 3)::float8,

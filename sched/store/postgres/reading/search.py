@@ -1,8 +1,8 @@
-"""One step of a search (`Filter.recent`). It tests the next RECENT rows of a walk, however large the table is.
+"""Searches the next RECENT rows of a list for matches (`Filter.recent`), however large the table is.
 
-History has only a coarse (BRIN) index by time, because a better one would slow down the end of every run. The indexes of jobs and
-dead runs have one order for each queue. So a step first finds, by bisection, a window of time that has the next rows.
-No window can split the rows of one instant, so a step sorts all of these.
+History has only a coarse (BRIN) index by time, because a better one would slow down the end of every run. The indexes
+of jobs and dead runs have one order for each queue. So `search_window` first finds, by bisection, a window of time that
+has the next rows. No window can split the rows of one instant, so it sorts all of these.
 """
 
 import math
@@ -27,12 +27,12 @@ _TYPES = {"t": "timestamptz", "i": "uuid", "n": "bigint"}
 _FINEST, _PROBES = 0.001, 40
 """The bisection stops at this many seconds, or after this many statements."""
 _SLACK = 3
-"""A window may have this many times the rows that a step needs."""
+"""A window may have this many times the rows that `search_window` needs."""
 
 
 @dataclass
 class _Stretch:
-    """The part of a walk that a step reads: the rows that meet the conditions in `within`."""
+    """The part of a walk that `search_window` reads: the rows that meet the conditions in `within`."""
 
     walk: Walk
     values: dict[str, Any]

@@ -14,7 +14,7 @@ _OF_ROLE = ("user", "database user", "client")
 """The sources of a setting that other roles do not share."""
 
 USUAL_NEED = 8
-"""The connections that are assumed for a scheduler or worker (a *node*) that has not reported how many it needs."""
+"""The connections that are assumed for a node that has not reported how many it needs."""
 _NEED = f"select count(*), coalesce(sum(coalesce((stats ->> 'connections')::int, {USUAL_NEED})), 0) {_LIVE}"
 
 # Each limit on connections, with the number of connections that count towards it: in total, and those of schedulers and

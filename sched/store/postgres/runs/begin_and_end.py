@@ -1,8 +1,7 @@
 """Statements of workers: begin runs, store how attempts ended, and compare the worker's runs with the store.
 
-A run begins only with its current *dispatch number*, which its message carries. The attempt then gets a *fence*, a
-number that its later writes have to show. An *end* is a worker's report on an attempt (`End`): its outcome, or a
-checkpoint, step or progress.
+A run begins only with its current dispatch number, and the attempt's later writes have to show its fence. A worker
+reports an outcome, a checkpoint, a step or progress as an `End`.
 """
 
 from collections import defaultdict
@@ -171,8 +170,9 @@ union all select id::text, {tick("tick")}, null, pg_notify('{WAKE_CHANNEL}', '{S
 """
 """Returns the runs that have died, with the reason, and those that have given up their message, without one."""
 
-# The statements for ends. Each is fenced: it changes only runs that are running under the given fences. It returns their positions in
-# the batch, and the limits of the runs that have given up their slot. `free` is the condition that skips locked runs, or nothing.
+# The statements for ends. Each is fenced: it changes only runs that are running under the given fences. It returns
+# their positions in the batch, and the limit groups of the runs that have given up their slot. `free` is the condition
+# that skips locked runs, or nothing.
 
 
 def _finish(free: str) -> str:
@@ -279,7 +279,7 @@ _STATEMENTS = {
 }
 """The statement for each kind of end.
 
-An `undo_loss` says that a worker which was declared dead had not crashed, so its loss does not count against the run.
+`undo_loss` reports that a worker which was declared dead had not crashed, so its loss does not count against the run.
 """
 
 OWNED = f"""

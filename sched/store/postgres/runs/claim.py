@@ -1,9 +1,9 @@
 """A scheduler's claims: one-off jobs that are due, and runs that are ready to be published again.
 
 POLL finds out what is due now and when something is due next. With many queues, PROBE first leaves out the empty ones.
-CLAIM turns due jobs into runs. READY takes the runs whose `ready_at` has come: redriven runs, retries, woken runs and runs
-that lost their worker. CLAIM and READY give each run a *dispatch number*, which identifies its next message. But they *hold* the
-runs that have limits: these wait unpublished until their limits have room (admission.py).
+CLAIM turns due jobs into runs. READY takes the runs whose `ready_at` has come: redriven runs, retries, woken runs and
+runs that lost their worker. CLAIM and READY give each run a dispatch number. But they hold the runs that have limits,
+until these have room (limits/admission.py).
 
 The scheduler decides when each statement runs, and on which lanes (`sched/scheduler/claims.py`).
 

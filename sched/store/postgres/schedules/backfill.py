@@ -43,8 +43,8 @@ where to_char(d, 'YYYYMMDD') not in (select day from days) or to_char(d, 'YYYYMM
   select substr(relname, 9, 8) from pg_class where relnamespace = 'rota'::regnamespace and relname ~ '^history_[0-9]+_kept_')
 """
 
-# Each run gets its column `limit_group` now, and not when it is due to start. That column also records that the job's runs
-# must not overlap, so the rule still holds if the schedule ends in between.
+# Each run gets its limit group now, and not when it is due to start. The limit group also records that the job's runs
+# must not overlap, so the rule still applies if the schedule ends in between.
 ADD = f"""
 with added as (
   insert into rota.run (job_id, scheduled_for, part, state, {JOB_TO_RUN},

@@ -1,4 +1,4 @@
-"""Due schedules: their *ticks*, the times for which they are scheduled, become runs or are skipped.
+"""Statements that turn the due ticks of schedules into runs, or skip them.
 
 Under some overlap policies, a schedule has to wait until its previous run has ended. Its `waits_for` is then
 `limit`, and FIRE skips the row. FREE finds it once the run has ended. A worker that ends such a run notifies the
@@ -91,7 +91,7 @@ from (
 where r.ctid = x.place
 """
 
-# Gives the turn to the first held backfilled run of each of these schedules.
+# Promotes the first held backfilled run of each of these schedules, so that it goes before the next tick.
 PROMOTE = """
 update rota.run r set promoted_at = now() from unnest(%(ids)s::uuid[]) j(id) cross join lateral (
   select ctid as place from rota.run where job_id = j.id and backfill is not null and state = 'held'
@@ -139,8 +139,8 @@ moved as (
 gone as (delete from rota.job where id = any(%(over_ids)s::uuid[]) returning *),
 remembered as ({REMEMBER}),
 kept as ({KEEP_ENDED}),
-held as (
-  update rota.job set waits_for = 'limit' where id = any(%(held_ids)s::uuid[])
+blocked as (
+  update rota.job set waits_for = 'limit' where id = any(%(blocked_ids)s::uuid[])
 ),
 broken as (
   update rota.job j set paused = true, waits_for = null from unnest(%(broken_ids)s::uuid[]) x(id) where {SAME_JOB}
@@ -233,7 +233,7 @@ def _cancel_replaced(store: Base, plan: TickPlan) -> Queries[int]:
 
 def _arrays(plan: TickPlan) -> dict[str, str]:
     """The parameters of ADVANCE, sorted by key so that concurrent claims lock rows in the same order."""
-    params = {"over_ids": text_array(plan.over), "held_ids": text_array(plan.held)}
+    params = {"over_ids": text_array(plan.over), "blocked_ids": text_array(plan.held)}
     # With jitter, no two due times are equal, and a number is formatted much faster than a time.
     moved = [(job_id, at, (due - at) // timedelta.resolution, *rest) for job_id, at, due, *rest in plan.moved]
     for names, rows in (

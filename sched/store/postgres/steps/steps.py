@@ -53,9 +53,9 @@ select n, null from mine join kept on (job_id, scheduled_for) = (id, tick) where
 _OPEN_SIGNAL = "g.job_id = {0} and g.taken_by is null and coalesce(g.scheduled_for = {1}, true)"
 _CALL_IS_OVER = "s.call_id is not null and (select true from rota.need e where e.waiter = s.call_id and e.outcome is null limit 1) is null"
 # Puts runs to sleep until the first of their waits ends. It follows the statement that has locked the runs, so it sees
-# every signal that came too early to wake them. A sleeping run needs no room in its limits, so its column `limit_group` is
-# cleared. The column stays if it also makes the run wait for other runs: those of its own job, or of a job that it has
-# replaced.
+# every signal that came too early to wake them. A sleeping run needs no room in its limits, so its limit group is
+# cleared. The limit group stays if it also makes the run wait for other runs: those of its own job, or of a job that it
+# has replaced.
 FALL_ASLEEP = f"""
 with x as materialized (
   select y.id, y.tick, y.waits, nullif(greatest(clock_timestamp(), (
@@ -219,7 +219,7 @@ def _run(key: RunKey) -> dict[str, str]:
 
 
 def fall_asleep(ends: Sequence[End]) -> Queries[None]:
-    """Puts runs to sleep. The same transaction must just have ended their attempts (RETURN in begin_and_end.py)."""
+    """Puts runs to sleep. The same transaction must just have ended their attempts (RETURN in runs/begin_and_end.py)."""
     ids, ticks = zip(*(end.key for end in ends), strict=True)
     waits = [Jsonb(json.loads(str(end.sleeps))) for end in ends]
     yield Query(FALL_ASLEEP, [list(ids), list(ticks), waits, [float(end.seconds) for end in ends]])

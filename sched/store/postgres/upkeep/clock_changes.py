@@ -1,6 +1,6 @@
 """Recomputes stored times after zone rules changed or the store's clock was set back.
 
-A *tick* is a time for which a job is scheduled (`scheduled_for`). Its due time (`next_run_at`) may add jitter.
+A job stores its next tick (`scheduled_for`), and a due time (`next_run_at`) that may add jitter.
 
 Jobs are corrected in batches. Each batch is a transaction that locks its rows, so no scheduler turns them into runs
 meanwhile. Correct rows stay unchanged, so the work can be repeated, and several schedulers can do it at the same time.

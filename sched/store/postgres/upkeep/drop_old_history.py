@@ -1,4 +1,4 @@
-"""Drops old history, expired idempotency keys, and the rows of former schedulers and workers (*nodes*).
+"""Drops old history, expired idempotency keys, and the rows of former nodes.
 
 A day of history is dropped with its table. DROP TABLE briefly needs an exclusive lock on all of history. While it waits for a
 reader, ending runs wait behind it. So a day stays if a transaction older than a second has history open, and DROP TABLE waits
@@ -81,7 +81,8 @@ delete from rota.ended_schedule where ctid = any(array(
 STALE = f"select {DAY} from {TABLES} and {ATTACHED} and {older_than('%s')} order by 1"
 DETACHED = f"select 1 from {TABLES} and {DAY} = %s and not {ATTACHED}"
 
-# Nodes that end runs also lock history, but for less than a second. Postgres may hide the start of another user's session.
+# Nodes that end runs also lock history, but for less than a second. Postgres may hide the start of another user's
+# session.
 READER = f"""
 select concat('session ', a.pid, ' (', coalesce(nullif(a.application_name, ''), 'unnamed'), ', user ', a.usename,
   ') may still read it', ', in a transaction since ' || {tick("a.xact_start")})
@@ -101,7 +102,7 @@ where name = 'retention' and not (%(unset)s and coalesce((told ->> 'keep_s')::fl
 async def drop_history(
     store: Store, connection: AsyncStoreConnection, keep: float, *, unset: bool = False
 ) -> list[str]:
-    """Creates tables for the next days, and drops days that ended more than `keep` seconds ago, expired keys and old nodes.
+    """Creates tables for the next days. Drops days that ended over `keep` seconds ago, expired keys and old nodes.
 
     unset: the scheduler has no `history_keep`, so `keep` is the stored one.
     """

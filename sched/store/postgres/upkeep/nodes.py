@@ -1,7 +1,4 @@
-"""*Nodes* are the scheduler and worker processes. They join, send heartbeats and leave.
-
-The live schedulers divide the jobs among them by *partition*. Their *sweeps* recover stuck runs (sweep.py).
-"""
+"""Statements with which nodes join, send heartbeats and leave. sweep.py finds the dead ones."""
 
 from collections.abc import Mapping
 from typing import Any

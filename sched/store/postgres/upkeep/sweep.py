@@ -1,11 +1,11 @@
-"""Sweeps: schedulers find dead *nodes* (schedulers and workers), and recover the runs that are stuck.
+"""Statements that find dead nodes, and recover the runs that are stuck.
 
-Every scheduler sweeps with each heartbeat. A sweep declares silent nodes dead, returns the runs of dead workers to the queue,
-publishes runs again if their message is lost, and ends runs that are too late to begin.
+Every scheduler sweeps with each heartbeat. A sweep declares silent nodes dead, returns the runs of dead workers to the
+queue, publishes runs again if their message is lost, and ends runs that are too late to begin.
 
 The statements of a sweep commit one by one. Each skips locked rows, and changes a run only if it still has the same
-*dispatch number* (its message) or *fence* (its attempt), or is still too late. Two schedulers can therefore sweep at
-the same time. If a scheduler dies halfway, the next sweep does the rest.
+dispatch number or fence, or is still too late. Two schedulers can therefore sweep at the same time. If a scheduler dies
+halfway, the next sweep does the rest.
 
 The row `recovery` of `rota.duty` stores the time of the last sweep (`ran_at`), the time of the last scan of the runs
 (`looked_at`), and the `claimed_at` from which the next scan reads runs (`low`).
@@ -82,8 +82,8 @@ select duty_row.scan, array(select id from dead order by id), exists (select fro
 
 Returns no row if another scheduler is running this statement.
 
-- If the last sweep was more than a lease ago, nodes may have been unable to send heartbeats. All nodes whose last heartbeat
-  is old, or in the future, get a new lease.
+- If the last sweep was more than a lease ago, nodes may have been unable to send heartbeats. All nodes whose last
+  heartbeat is old, or in the future, get a new lease.
 - Sweeps are normally less than half a lease apart. The rest of a longer gap is a `stall` of the store, and is added to the old
   heartbeats. It is stored, because another scheduler may sweep before the next heartbeat arrives.
 - If the last sweep is in the future, the clock was set back. That time is copied to the row `retention`, so that
@@ -99,15 +99,15 @@ _RETURNED = f"""case when {_LAST_ERROR} ~ '^[0-9-]+T[0-9:.]+Z$' and ({_LAST_ERRO
 """When a worker has handed a run back (`lost_messages.queued_at`)."""
 
 _DRAINED = f"exists (select from rota.member d where d.id = r.owner and not (d.stats -> '{DRAINING}') ? r.handler)"
-"""Whether a run's worker had begun to drain (`Member.has_drained`)."""
+"""Whether a run's worker had begun to drain (`Node.has_drained`)."""
 
 # The message of a run is `missing` if a worker should have received it long ago: its queue is empty, or a worker began a run
 # that was published `after` seconds later (`sched/model/lost_messages.py`). Runs that a live scheduler may still be
 # publishing are skipped. The wait doubles each time (rule 7 in docs/explanation/protocol.md). Otherwise sweeps could
 # replace a slow message again and again, each time before it arrives.
 #
-# This statement only reads. If it also changed the runs, it could combine an old view of the nodes with a new version of a
-# run, and take the run from its new owner.
+# This statement only reads. If it also changed the runs, it could combine an old view of the nodes with a new version
+# of a run, and take the run from its new owner.
 LOST = f"""
 with newest as materialized (
   select queue, max({REACHED}) as at from rota.run where state = 'running' and {ALIVE} group by queue
