@@ -503,6 +503,7 @@ def _shown(
     stored["dispatch"] = stored.get("dispatch") or 0
     more: Row = {
         "held": stored.get("waits_for") == "limit",
+        "limits": stored.get("limit_group"),
         **(facts or {}),
         "overdue": (overdue or {}).get(stored.get("id", "")),
         "redrives": len(json.loads(stored.get("lineage") or "[]")),
