@@ -1,17 +1,4 @@
-"""The store: its interface, the values that it takes and returns, and `open_store`, which finds the implementation for a URL.
-
-The modules of this package use these terms:
-
-- A *node* is a scheduler or worker process. It counts as dead if it sends no heartbeat for the length of its *lease*.
-- A *tick* is a time for which a job is scheduled (`scheduled_for`). A job's id and a tick are the *key* of a run.
-- In a *claim*, a scheduler turns due jobs into runs. In a *sweep*, it finds dead nodes and stuck runs.
-- A *dispatch number* identifies a run's current message, and a *fence* its current attempt. The store rejects outdated
-  numbers of both kinds.
-- A *connection* is a connection that runs the store's transactions.
-- A *held* run waits until its limits have room. A *sleeping* run waits for a time or a signal, without a worker.
-
-The terms of a single feature, such as limits, needs or order keys, are defined with its rules in `common`.
-"""
+"""The store's interface, the values that it takes and returns, and `open_store`, which opens a store by its URL."""
 
 from importlib import import_module
 from importlib.metadata import entry_points

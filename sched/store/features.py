@@ -66,7 +66,7 @@ class Features(Protocol):
 
     # Supports backfills (`sched/store/common/backfill.py`).
     #
-    # The store's claims also have to let a schedule's regular and backfilled runs take turns (`planning.Beside`).
+    # The store's claims also have to let a schedule's regular and backfilled runs alternate (`planning.Beside`).
 
     def recorded(self, job_id: str, first: str, last: str, *, glance: bool) -> Queries[list[Recorded]]:
         """The runs of a job from tick `first` to `last`, all read in one snapshot.
@@ -101,7 +101,7 @@ class Features(Protocol):
         """The values and marks of these sources, in their order."""
 
     def stream_pages(self, places: Sequence[StreamPosition], most: int) -> Transaction[list[Page]]:
-        """A page of at most `most` items for each place."""
+        """A page of at most `most` items for each position."""
 
     # The store of a sandbox, which is a temporary file and never a database of the application.
 

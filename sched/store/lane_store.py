@@ -1,8 +1,8 @@
 """The statements of a store whose claims the scheduler paces (`sched/scheduler/claims.py`). The Postgres store is one.
 
-A job's id assigns it to one of 64 *partitions*, which the schedulers divide among them. A *lane* is one partition of one
-queue. A statement reads each lane from its *low watermark*, a due time that the scheduler gives. The store remembers
-nothing of a scheduler between two statements.
+A job's id assigns it to one of 64 partitions, which the schedulers divide among them. A statement reads each lane from
+its low watermark, a due time that the scheduler gives. The store remembers nothing of a scheduler between two
+statements.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -87,7 +87,7 @@ class Taken(NamedTuple):
     """The result of `take_jobs` and `take_ready`.
 
     runs: each run with its due time, which ascends in each lane. A held run has the dispatch number 0.
-    gates: the column `limit_group` of these runs. `held` has that of each held one.
+    gates: the limit group of these runs. `held` has that of each held one.
     full: the size of the arguments has ended the statement before its limit.
     any_limit: whether the store has a limit.
     """

@@ -1,4 +1,4 @@
-"""Lets the parts of a scheduler or worker (a *node*) share one connection while they have little to do.
+"""Lets the parts of a node share one connection while they have little to do.
 
 Small Postgres servers allow 20 connections, and a node has several parts that use the store: they claim runs, begin
 them, store their ends, and run the Postgres broker. Under load the parts have to work concurrently. So a part opens a

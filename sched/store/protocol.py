@@ -3,11 +3,11 @@
 A store starts from `BaseStore` (base.py). That class has the calls that are the same in every store. statements.py lists the
 smaller operations from which the rules in `common` build the other calls, and features.py has the calls of single features.
 
-Each method is one transaction. It returns a `Transaction`, which does nothing until a *connection* (a connection) runs it and
-then takes effect as a whole or not at all. Writes that must be atomic therefore share a method. Methods take and return
+Each method is one transaction. It returns a `Transaction`, which does nothing until a connection runs it, and then
+takes effect as a whole or not at all. Writes that must be atomic therefore share a method. Methods take and return
 batches. All times come from the store's clock.
 
-The docstring of the package defines terms such as node, tick and fence.
+docs/glossary.md defines terms such as node, tick and fence.
 
 **Zero rows have a meaning**, and each method documents its own. A conditional write returns exactly the rows that it wrote. If
 a key is missing, its row was gone or had another state or fence. That is not an error, and never a reason to acknowledge a
@@ -220,7 +220,7 @@ class Working(Protocol):
 
 
 class Registration(Protocol):
-    """The scheduler and worker processes."""
+    """The registration and the heartbeats of nodes."""
 
     def join(self, new: NewNode) -> Transaction[int]:
         """Adds a process as a live node and returns its new id."""
@@ -306,9 +306,9 @@ class Reading(Protocol):
     def checkup(self, seen: int = 0, *, renumber: bool = False) -> Transaction[list[Check]]:
         """Checks the store's health for `rota doctor`. If the schema has another version, returns only the check `store`.
 
-        A dispatch number identifies a run's current message, and a fence its current attempt. `seen` is the highest
-        dispatch number that `rota doctor` has found in the broker's queues. `renumber` repairs a store that was restored
-        from a backup: both kinds of number then continue far above `seen` and all other known numbers.
+        `seen` is the highest dispatch number that `rota doctor` has found in the broker's queues. `renumber` repairs a
+        store that was restored from a backup: dispatch numbers and fences then continue far above `seen` and all other
+        known numbers.
         """
 
 

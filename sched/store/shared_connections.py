@@ -1,11 +1,11 @@
 """Connections that users' code can share: between threads or tasks, and across a fork. They work with every store.
 
-A connection is a connection to the store. Requests normally take turns on one connection. But a request may wait for a row or key
-that a user's transaction has locked, for any length of time. So if no connection has become free for SHARE_SECONDS, the next
-request opens another connection. Only one idle connection stays open.
+Requests normally run one at a time on one connection. But a request may wait for a row or key that a user's transaction
+has locked, for any length of time. So if no connection has become free for SHARE_SECONDS, the next request opens
+another connection. Only one idle connection stays open.
 
-Requests that wait for locks must not take all connections. So only PATIENT_CONNECTIONS of a client's connections wait for locks.
-On a further connection, a request that meets a lock raises LockedError, and `plans.py` repeats it.
+Requests that wait for locks must not take all connections. So only PATIENT_CONNECTIONS of them wait for locks. On a
+further connection, a request that meets a lock raises LockedError, and `plans.py` repeats it.
 
 Each process gets its own connections. A child keeps a reference to those of its parent, and neither uses nor closes them.
 """
@@ -73,7 +73,7 @@ class _Connections[T]:
 
     @contextmanager
     def limited[U](self, txn: Transaction[U], began: float, seconds: float) -> Iterator[Transaction[U]]:
-        """Yields what to run on the connection just taken. The wait for that connection, since `began`, counts towards `seconds`."""
+        """Yields what to run on the connection just taken. The wait for it, since `began`, counts towards `seconds`."""
         deadline = min(txn.deadline, began + seconds)
         txn = txn if time.monotonic() - began < 0.001 else replace(txn, deadline=deadline)
         crowded = len(self._busy) > PATIENT_CONNECTIONS and self._is_client
@@ -152,7 +152,10 @@ class SharedConnection:
 
 
 def _pause(deadline: float) -> float:
-    """The seconds until the first waiting request checks again for a free connection. Raises Unreachable after `deadline`."""
+    """The seconds until the first waiting request looks for a connection again.
+
+    Raises Unreachable after `deadline`.
+    """
     if (left := deadline - time.monotonic()) <= 0:
         raise still_waiting()
     return min(left, SHARE_SECONDS / 2)

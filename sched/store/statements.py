@@ -164,8 +164,8 @@ class Statements(Protocol):
     def free_jobs(self, ids: Sequence[str]) -> Queries[set[str]]:
         """Locks jobs, so that no scheduler creates a further run of them meanwhile.
 
-        Returns the *free* ones, which have no run that is published or has begun. If such a run is held, only that
-        run may go on, so the result has its gates in place of its job.
+        Returns those that have no run that is published or has begun. If such a run is held, only that run may go on,
+        so the result has its limit group in place of its job.
         """
 
     def held_groups(self, most: int) -> Queries[list[HeldGroup]]:
@@ -222,8 +222,7 @@ class Statements(Protocol):
     def withdraw_groups(self, name: str, gates: Sequence[str]) -> Queries[None]:
         """Invalidates the messages of published runs of the limit `name`, so that their limits are checked again.
 
-        It selects the runs whose column `limit_group` (queue, limits and keys) is one of `gates`. Runs that have begun
-        continue.
+        It selects the runs whose limit group is one of `gates`. Runs that have begun continue.
         """
 
     # For changes of limits (`common/limits/renew_gates.py`).
@@ -265,7 +264,7 @@ class Statements(Protocol):
         """
 
     def outdated(self, take: Mapping[HeldGroup, int]) -> Queries[set[str]]:
-        """Finds the groups (held runs with equal gates) in which one of the oldest runs has outdated gates.
+        """Finds the limit groups in which one of the oldest held runs has outdated gates.
 
         Returns the stored gates of these groups. `take` has the number of runs to check in each group.
         """
@@ -435,7 +434,7 @@ class Statements(Protocol):
         """Locks lines in the order of their keys, and adds these numbers to their last positions. Returns the new last positions."""
 
     def add_places(self, places: Sequence[LineEntry], *, redriven: bool = False) -> Queries[None]:
-        """Stores places, and notes their lines. Skips jobs that have no row in `job`, or that already have a place.
+        """Stores entries, and notes their lines. Skips jobs that have no row in `job`, or that already have an entry.
 
         redriven: each job has a run instead of a row in `job`. That run then waits until it is first in its line.
         """
@@ -443,16 +442,16 @@ class Statements(Protocol):
     def revive_places(self, ids: Sequence[str]) -> Queries[set[str]]:
         """Clears the mark `died` (see `leave_lines`) of these redriven jobs.
 
-        Returns the jobs that still have a place.
+        Returns the jobs that still have an entry.
         """
 
     def lock_first_waiter(self, key: str) -> Queries[int | None]:
         """Locks the first job in a line that still waits for its `needs`. Returns its position, or None."""
 
     def leave_lines(self, ids: Sequence[str], *, dead: bool) -> Queries[None]:
-        """Deletes the places of ended jobs.
+        """Deletes the entries of ended jobs.
 
-        `dead` says that the jobs have failed for good. The place of such a job stays, is marked as `died`, and blocks
+        `dead` says that the jobs have failed for good. The entry of such a job stays, is marked as `died`, and blocks
         its line, unless the job has the option `release_on_dead`, or was cancelled or replaced.
         """
 
@@ -469,10 +468,10 @@ class Statements(Protocol):
         """Deletes the empty lines that still have these last positions. Skips those that a submit has locked."""
 
     def count_places(self, key: str, above: int, below: int) -> Queries[tuple[int, int, int]]:
-        """The number of places between two positions, but COUNTED + 1 at most, and the lowest and the highest of their positions."""
+        """The number of entries between two positions, up to COUNTED + 1, and their lowest and highest position."""
 
     def dead_places(self, most: int) -> Queries[list[tuple[LineEntry, int]]]:
-        """Some places of dead jobs, each with the last position of its line."""
+        """Some entries of dead jobs, each with the last position of its line."""
 
     # For `find_overdue` (`common/overdue.py`).
 
@@ -622,12 +621,12 @@ class Statements(Protocol):
         A start signal is always given back, because its receipt would keep its sender from sending it again.
         """
 
-    # Statements that pause and update *held* runs, which wait for a limit (`sched/store/common/limits/held.py`).
+    # Statements that pause and update held runs (`sched/store/common/limits/held.py`).
 
     def lock_pending(self, job_id: str) -> Queries[list[str]]:
         """Locks the live runs of a job that are not running, and returns their ticks.
 
-        Waits for a scheduler or worker that is starting them.
+        Waits for a node that is starting them.
         """
 
     def unclaim(self, job_id: str, tick: str) -> Queries[None]:

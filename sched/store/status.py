@@ -1,6 +1,6 @@
 """Builds the status summary. It does no I/O.
 
-It combines the store's own counts with the figures that *nodes* (schedulers and workers) send with their heartbeats.
+It combines the store's own counts with the figures that nodes send with their heartbeats.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -127,8 +127,8 @@ class StatusView:
 
     members: live and silent nodes (see `node_state`). All other figures count only live ones.
     runs: live runs by state.
-    ended: runs that ended since midnight UTC, by outcome. Like all counters of nodes, it misses the work that a killed node
-    did after its last heartbeat.
+    ended: runs that ended since midnight UTC, by outcome. Like all counters of nodes, it misses the work that a killed
+    node did after its last heartbeat.
     returned: attempts after which the run continues: retry, snooze, release.
     superseded: writes that were refused because the attempt had lost its run.
     republished: publishes that were repeated because the broker had not confirmed them.

@@ -1,4 +1,4 @@
-"""A lock for tasks that take turns on a connection."""
+"""An asyncio lock with a time limit, for tasks that share a connection."""
 
 import asyncio
 
@@ -9,10 +9,10 @@ class TimedLock:
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
         self.tasks = 0
-        """The number of tasks that have the turn or wait for it."""
+        """The number of tasks that hold the lock or wait for it."""
 
     async def take(self, seconds: float) -> bool:
-        """Returns False if the turn does not come in time."""
+        """Returns False if the lock does not become free in time."""
         self.tasks += 1
         try:
             if self.tasks == 1:

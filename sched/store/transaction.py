@@ -1,11 +1,11 @@
 """Transactions as values: a store's method describes its statements, and any kind of connection can run them.
 
 A store writes each transaction as a generator that yields a `Query` and receives its rows. The generator does not know
-its connection. The same code therefore runs on a *connection* (one of Rota's own connections, asyncio or synchronous), and
-inside the caller's own transaction (`submit(connection=...)`, `ctx.transaction()`).
+its connection. The same code therefore runs on Rota's own connections, asyncio or synchronous, and inside the caller's
+own transaction (`submit(connection=...)`, `ctx.transaction()`).
 
-The connection begins the transaction, runs the generator and commits. After a deadlock or a serialization failure it starts the
-generator again, so every transaction must be safe to repeat.
+Rota's connection begins the transaction, runs the generator and commits. After a deadlock or a serialization failure it
+starts the generator again, so every transaction must be safe to repeat.
 """
 
 import math
@@ -46,7 +46,7 @@ class Transaction[T]:
 
     use_indexes: turn some planner options off, so that Postgres uses indexes regardless of its statistics.
     single: run without a transaction block, so each statement commits on its own.
-    again: running it twice has the same effect as once, so the connection may repeat it on a new connection.
+    again: running it twice has the same effect as once, so the connection may repeat it after it has reconnected.
     dry: roll back at the end. This returns the result without changing anything.
     deadline: the monotonic time at which the connection gives up, if that is before the end of its own time limit.
     reads: it writes nothing, or seldom. So in SQLite it begins without the write lock.
@@ -69,7 +69,7 @@ class Transaction[T]:
     lock_seconds: float = math.inf
 
     def with_queries[U](self, queries: Callable[[], Queries[U]]) -> Transaction[U]:
-        """Returns a transaction with the same name and options, which runs other steps."""
+        """Returns a transaction with the same name and options, which runs other queries."""
         return Transaction(self.name, queries, *_options(self))
 
 
@@ -115,39 +115,39 @@ def ping() -> Queries[None]:
     yield from ()
 
 
-def run_now[T](work: SyncOrAsync[T]) -> T:
-    """Runs `work` on a synchronous connection."""
+def run_now[T](code: SyncOrAsync[T]) -> T:
+    """Runs `code` on a synchronous connection."""
     answer = None
     try:
         while True:
-            answer = work.send(answer)
+            answer = code.send(answer)
     except StopIteration as done:
         value: T = done.value
         return value
 
 
-async def run_awaited[T](work: SyncOrAsync[T]) -> T:
-    """Runs `work` on an asyncio connection."""
-    step = partial(work.send, None)
+async def run_awaited[T](code: SyncOrAsync[T]) -> T:
+    """Runs `code` on an asyncio connection."""
+    resume = partial(code.send, None)
     while True:
         try:
-            call = step()
+            call = resume()
         except StopIteration as done:
             value: T = done.value
             return value
         try:
-            step = partial(work.send, await call)
-        except BaseException as error:  # noqa: BLE001 - `work` handles it
-            step = partial(work.throw, error)
+            resume = partial(code.send, await call)
+        except BaseException as error:  # noqa: BLE001 - `code` handles it
+            resume = partial(code.throw, error)
 
 
-# `apart` runs the steps of a submit that must not be part of the caller's transaction. That transaction may stay open
+# `apart` runs the queries of a submit that must not be part of the caller's transaction. That transaction may stay open
 # for long, and may see an old snapshot.
 
 SECONDS = 2.0
 """The time limit of `apart`, in seconds.
 
-The call blocks an event loop, so only rare steps may use it: for a new queue, a named schedule or a day of history.
+The call blocks an event loop, so only rare queries may use it: for a new queue, a named schedule or a day of history.
 """
 
 

@@ -1,8 +1,8 @@
 """A scheduler's confirmed watermark: the broker has confirmed all its messages up to this dispatch number.
 
-Each published message of a run gets a *dispatch number* from a sequence in the store. When a scheduler dies, other
-schedulers publish only its runs above the watermark again. The sequence's current value cannot serve as the watermark,
-because numbers commit out of order, and other schedulers and workers draw from the same sequence.
+Dispatch numbers come from a sequence in the store. When a scheduler dies, other schedulers publish only its runs above
+the watermark again. The sequence's current value cannot serve as the watermark, because numbers commit out of order,
+and other nodes draw from the same sequence.
 """
 
 import threading

@@ -1,8 +1,8 @@
 """Changes the stored schedules of an app to match its code, in one transaction. Workers and `rota apply` use this.
 
 A schedule that has a row in `job` is compared with the code. A schedule without a row is new, has ended or was
-cancelled. It gets a new job if its declaration still allows a *tick* (a time to run): one before its `end`, and within
-`max_runs` (`schedule_jobs.py`).
+cancelled. It gets a new job if its declaration still allows a tick before its `end` and within `max_runs`
+(`schedule_jobs.py`).
 
 An app and a name identify a declared schedule, so it keeps its count when the code gives it another tenant.
 """
@@ -80,14 +80,14 @@ def apply_schedules(  # noqa: PLR0913 - the whole request
                 named[row["name"]] = row
     kept = {name for name, row in named.items() if keeps and owner(row["policy"]) == app and keeps(row)}
     jobs, named = [job for job in jobs if job.name not in kept], {n: row for n, row in named.items() if n not in kept}
-    work = _Apply(store, app, by, (yield from store.clock()))
-    yield from work.recall([str(job.name) for job in jobs])
+    applying = _Apply(store, app, by, (yield from store.clock()))
+    yield from applying.recall([str(job.name) for job in jobs])
     done = []
     for job in jobs:
-        step = yield from work.declare(job, named.pop(job.name, None))
+        step = yield from applying.declare(job, named.pop(job.name, None))
         done += [step] if step else []
-    yield from work.finish()
-    done = [step._replace(next_ticks=work.ticks[step.name]) if step.what == "changed" else step for step in done]
+    yield from applying.finish()
+    done = [step._replace(next_ticks=applying.ticks[step.name]) if step.what == "changed" else step for step in done]
     for name, row in sorted(named.items()):
         if prune and owner(row["policy"]) == app and (stored := (yield from store.lock_job(row["id"], None))):
             cancel = Cancel(by, f"no longer in the code of app {app}", from_code=True)

@@ -1,4 +1,4 @@
-"""Backfills a schedule: adds runs for ticks (scheduled times) in the past that it has missed.
+"""Backfills a schedule: adds runs for past ticks that it has missed.
 
 A backfill works in batches, the oldest tick first. Every store that can backfill uses this module, and provides the
 statements.

@@ -1,7 +1,7 @@
 """Stored calendars. Every store uses these transactions.
 
-A schedule stores only the name of its calendar. To compute ticks, it has to be *bound* to the calendar's definition.
-Codes such as "US" need no store.
+A schedule stores only the name of its calendar. So it can compute ticks only after `bound` has added the calendar's
+definition. Codes such as "US" need no store.
 """
 # ruff: noqa: S608 - only the prefix of the tables is formatted into the SQL
 
@@ -66,7 +66,7 @@ def bound(store: Store, schedule: Schedule) -> Queries[Schedule]:
     return (yield from _using(store, schedule, (yield from _rows(store, [name]))))
 
 
-def held(store: Store, schedule: Schedule) -> Queries[Schedule]:
+def bound_and_locked(store: Store, schedule: Schedule) -> Queries[Schedule]:
     """Like `bound`, for a schedule that is about to be stored. Nobody can delete the calendar until the transaction ends."""
     if (name := schedule.own_calendar) is None:
         return schedule
@@ -89,7 +89,7 @@ def _found(store: Store, name: str, rows: Sequence[Any]) -> Queries[Calendar]:
 
 
 def with_calendars(store: Store, jobs: Sequence[NewJob]) -> Queries[Sequence[NewJob]]:
-    """Binds the schedules of new jobs, as `held` does. It reads each calendar once."""
+    """Binds the schedules of new jobs, as `bound_and_locked` does. It reads each calendar once."""
     named = [
         (job.when.own_calendar, job.when) for job in jobs if isinstance(job.when, Schedule) and job.when.own_calendar
     ]
@@ -108,7 +108,8 @@ def with_calendars(store: Store, jobs: Sequence[NewJob]) -> Queries[Sequence[New
 def stored_bound(store: Store, value: Any) -> Queries[Schedule | None]:
     """Parses and binds the schedule in the row of a locked job. None if it is invalid, or if its calendar is missing.
 
-    It holds the calendar, because in MariaDB and MySQL only a locking read sees past the snapshot of a caller's transaction.
+    It locks the calendar, because in MariaDB and MySQL only a locking read sees past the snapshot of a caller's
+    transaction.
     """
     schedule = stored_schedule(value)
     if schedule is None or (name := schedule.own_calendar) is None:

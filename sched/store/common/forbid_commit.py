@@ -1,7 +1,4 @@
-"""Shared code for *seals*.
-
-A forbid_commit keeps a handler from committing or rolling back Rota's transaction (`Store.forbid_commit`).
-"""
+"""Shared code for `Store.forbid_commit`, which keeps a handler from committing or rolling back Rota's transaction."""
 
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -10,11 +7,11 @@ from rota.sched.base.errors import Refused
 lazy import sqlalchemy as sa
 
 CHANGED = "rota changed"
-"""A forbid_commit sets this key in `connection.info` if the handler has changed the session. No other run gets that connection."""
+"""The key in `connection.info` that says that a handler has changed the session. No other run gets that connection."""
 
 
 def drop_if_changed(connection: sa.Connection) -> None:
-    """Keeps a connection out of its pool if a forbid_commit could not reset its session."""
+    """Keeps a connection out of its pool if `Store.forbid_commit` could not reset its session."""
     if not (connection.closed or connection.invalidated) and connection.info.get(CHANGED):
         connection.invalidate()
 

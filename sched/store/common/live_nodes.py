@@ -1,4 +1,4 @@
-"""Refuses a migration while schedulers or workers are live."""
+"""Refuses a migration while nodes are live."""
 
 from collections.abc import Sequence
 from typing import Any

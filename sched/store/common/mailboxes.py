@@ -1,11 +1,8 @@
-"""The rules of mailboxes that all stores share.
+"""The rules that all stores share for mailboxes: temporary queues for another framework's commands, replies and events.
 
-A *mailbox* is a temporary queue for another framework's commands, replies and events. A *binding*
-subscribes it to an exchange. A mailbox exists until its *lease* runs out.
-
-Bindings and messages belong to one lease, which has a random id. A mailbox that is created again gets a new lease. So it
-never inherits a message, and posting a message needs no lock on a mailbox. Housekeeping deletes the rows of former
-leases.
+A mailbox and its bindings to exchanges exist until its lease runs out. Bindings and messages belong to one lease, which
+has a random id. A mailbox that is created again gets a new lease. So it never inherits a message, and posting a message
+needs no lock on a mailbox. Housekeeping deletes the rows of former leases.
 """
 
 import re

@@ -9,7 +9,8 @@ then block the end of the running attempt. Instead, it stores two facts in separ
 
 - The job is replaced. The store begins no further attempt of it, and cancels its run as soon as the current attempt is
   over.
-- The job is the *runner* of the key. Each new job of the key waits until that job has ended (`Policy.after`).
+- The job still runs under the key (`key_runner`). Each new job of the key waits until that job has ended
+  (`Policy.after`).
 
 If members or children of the replaced job are running, the new job and its members wait for all of these (`barrier_of`).
 They also wait for the clean-ups of all these jobs (`limits/admission.py`).
@@ -63,7 +64,7 @@ def take_over(store: Store, job: NewJob, *, repeated: bool) -> Queries[JobRef | 
 
 
 def _needs_barrier(store: Store, former: str, replacement: str, runner: str | None) -> Queries[bool]:
-    """Whether a replacement has to wait for more than the runner: for running members or children, or for clean-ups.
+    """Whether a replacement also has to wait for running members or children, or for clean-ups.
 
     These belong to the replaced job, or to one that it had replaced itself. If so, this notes all jobs that still run or
     clean up under the new replacement, where its barrier finds them.

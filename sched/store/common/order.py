@@ -2,12 +2,11 @@
 
 Every store uses this, and provides the statements.
 
-The jobs of a key form a *line*, in which each job has a *place* with a position. A *note* records for the schedulers
-that a line has changed. Only the first job of a line is due.
+The jobs of a key wait in a line, in which each has a `LineEntry` with its position. Only the first job of a line is
+due. When a line changes, the store notes that for the schedulers in the table `order_note`.
 
-Two steps are not in this module, but in each store's own statements. The store removes the place of a job that ends,
-and before a scheduler takes due jobs, it makes the first job of each noted line due. A periodic *sweep* repairs the
-lines that these steps have missed.
+Each store does two things in its own statements. It removes the entry of a job that ends, and before a scheduler takes
+due jobs, it makes the first job of each noted line due. The sweep repairs the lines that these statements have missed.
 """
 
 from collections import Counter
@@ -23,7 +22,7 @@ lazy from rota.sched.store.views import Row
 SWEPT = 2000
 """The most lines that one sweep checks. The next sweep continues after them."""
 ROUNDS = 50
-"""The most places that one sweep removes from a line."""
+"""The most entries that one sweep removes from a line."""
 _END = 2**63 - 1
 
 
@@ -31,36 +30,36 @@ _END = 2**63 - 1
 
 
 def reserve_places(store: Store, jobs: Sequence[NewJob]) -> Queries[list[LineEntry]]:
-    """Locks the lines of new jobs until the commit, and returns the jobs' places.
+    """Locks the lines of new jobs until the commit, and returns the jobs' entries.
 
     If a job turns out to be a duplicate, its position stays unused.
     """
     ordered = [job for job in _members_first(jobs) if job.order_key is not None]
-    places = yield from _at_the_end(
+    entries = yield from _at_the_end(
         store, [LineEntry(job.id, str(job.order_key), 0, job.release_on_dead) for job in ordered]
     )
     continued = [job.continues for job in ordered if job.continues]
-    running = {place.job_id: place for place in (yield from store.places_of(continued))} if continued else {}
+    running = {entry.job_id: entry for entry in (yield from store.places_of(continued))} if continued else {}
     return [
         before._replace(job_id=job.id, position=before.position + 1, died=False)
         if (before := running.get(job.continues or ""))
-        else place
-        for job, place in zip(ordered, places, strict=True)
+        else entry
+        for job, entry in zip(ordered, entries, strict=True)
     ]
 
 
-def _at_the_end(store: Store, places: Sequence[LineEntry]) -> Queries[list[LineEntry]]:
-    left = Counter(place.order_key for place in places)
+def _at_the_end(store: Store, entries: Sequence[LineEntry]) -> Queries[list[LineEntry]]:
+    left = Counter(entry.order_key for entry in entries)
     last = yield from store.lock_lines({key: number * GAP for key, number in left.items()})
     found = []
-    for place in places:
-        left[place.order_key] -= 1
-        found.append(place._replace(position=last[place.order_key] - left[place.order_key] * GAP))
+    for entry in entries:
+        left[entry.order_key] -= 1
+        found.append(entry._replace(position=last[entry.order_key] - left[entry.order_key] * GAP))
     return found
 
 
 def _members_first(jobs: Sequence[NewJob]) -> list[NewJob]:
-    """The jobs in the order of their submit, each after the new jobs that it needs (its *members*).
+    """The jobs in the order of their submit, each after its new members.
 
     So no job ever needs a job that is behind it in its line.
     """
@@ -81,7 +80,7 @@ def _members_first(jobs: Sequence[NewJob]) -> list[NewJob]:
 def refuse_later_members(
     store: Store, waiters: Collection[str], new: Sequence[NewJob], stored: Collection[str]
 ) -> Queries[None]:
-    """Raises Refused if a job that is added to the `needs` of a *batch* could itself have to wait for that batch.
+    """Raises Refused if a job that is added to the `needs` of a batch could itself have to wait for that batch.
 
     Only `ctx.add_members` makes a job wait for one that was submitted later. If the later job is behind it in a line,
     neither could ever start.
@@ -93,9 +92,9 @@ def refuse_later_members(
     may_wait = any(job.order_key for job in new) or (
         ids and ((yield from store.places_of(ids)) or (yield from store.with_edges(ids)))
     )
-    for place in (yield from store.places_of(sorted(waiters))) if may_wait else ():
+    for entry in (yield from store.places_of(sorted(waiters))) if may_wait else ():
         raise Refused(
-            f"job {place.job_id} needs this batch and has order key {place.order_key!r}, so an added member that has an order key, "
+            f"job {entry.job_id} needs this batch and has order key {entry.order_key!r}, so an added member that has an order key, "
             "or that already waits for other jobs, could close a cycle: use ctx.follow for that job, or leave out its order_key"
         )
 
@@ -105,28 +104,28 @@ def refuse_later_members(
 
 def is_ahead(store: Store, job_id: str, other: str) -> Queries[bool]:
     """Whether both jobs are in the same line, and `job_id` is ahead of `other`."""
-    places = {place.job_id: place for place in (yield from store.places_of([job_id, other]))}
-    mine, its = places.get(job_id), places.get(other)
+    entries = {entry.job_id: entry for entry in (yield from store.places_of([job_id, other]))}
+    mine, its = entries.get(job_id), entries.get(other)
     return bool(mine and its and mine.order_key == its.order_key and mine.position < its.position)
 
 
 def after_redrive(store: Store, keys: Mapping[str, str]) -> Queries[None]:
     """Puts redriven jobs back into their lines.
 
-    A job that still has its place keeps it. A job that left its line when it died goes to the end. But if other jobs
+    A job that still has its entry keeps it. A job that left its line when it died goes to the end. But if other jobs
     need it, it goes just ahead of the line's first job that has `needs`, because that job might be waiting for it.
 
     keys: the order key of each redriven job that has one.
     """
     kept = (yield from store.revive_places(list(keys))) if keys else set()
     left = [LineEntry(job_id, key, 0, release_on_dead=True) for job_id, key in keys.items() if job_id not in kept]
-    needed = {edge.member for edge in (yield from store.edges_to([place.job_id for place in left]))} if left else ()
-    for place in (yield from _at_the_end(store, left)) if left else ():
-        position = place.position
-        if place.job_id in needed and (waiter := (yield from store.lock_first_waiter(place.order_key))):
-            *_, before = yield from store.count_places(place.order_key, 0, waiter)
+    needed = {edge.member for edge in (yield from store.edges_to([entry.job_id for entry in left]))} if left else ()
+    for entry in (yield from _at_the_end(store, left)) if left else ():
+        position = entry.position
+        if entry.job_id in needed and (waiter := (yield from store.lock_first_waiter(entry.order_key))):
+            *_, before = yield from store.count_places(entry.order_key, 0, waiter)
             position = max(before + 1, waiter - GAP // 2)
-        yield from store.add_places([place._replace(position=position)], redriven=True)
+        yield from store.add_places([entry._replace(position=position)], redriven=True)
 
 
 # Sweeps.
@@ -163,14 +162,14 @@ def sweep_lines(store: Store) -> Queries[None]:
 @transaction(reads=True, use_indexes=True)
 def place_in_line(store: Store, job_id: str) -> Queries[Row | None]:
     """A job's position in its line, for the field `order` that `Client.get` returns (`JobView`)."""
-    for place in (yield from store.places_of([job_id])):
-        for first in (yield from store.first_jobs([place.order_key])):
+    for entry in (yield from store.places_of([job_id])):
+        for first in (yield from store.first_jobs([entry.order_key])):
             return {
-                "order_key": place.order_key,
+                "order_key": entry.order_key,
                 "first": first.job_id or job_id,
-                "ahead": jobs_between(*(yield from store.count_places(place.order_key, 0, place.position))),
-                "behind": (yield from _behind(store, place)),
-                "release_on_dead": place.release_on_dead,
+                "ahead": jobs_between(*(yield from store.count_places(entry.order_key, 0, entry.position))),
+                "behind": (yield from _behind(store, entry)),
+                "release_on_dead": entry.release_on_dead,
             }
     return None
 
@@ -180,9 +179,9 @@ def blocked_lines(store: Store) -> Queries[Row]:
     dead = yield from store.dead_places(COUNTED + 1)
     longest = sorted(dead, key=lambda each: (each[0].position - each[1], each[0].order_key))[:LISTED]
     listed: list[Row] = []
-    for place, _ in longest:
-        behind = yield from _behind(store, place)
-        listed.append({"order_key": place.order_key, "job_id": place.job_id, "behind": behind})
+    for entry, _ in longest:
+        behind = yield from _behind(store, entry)
+        listed.append({"order_key": entry.order_key, "job_id": entry.job_id, "behind": behind})
     listed.sort(key=lambda row: -row["behind"])
     return {"count": len(dead), "longest": listed}
 
@@ -198,5 +197,5 @@ def stuck_lines(store: Store, heads: Sequence[Head], now: str) -> Queries[list[R
     return listed
 
 
-def _behind(store: Store, place: LineEntry | Head) -> Queries[int]:
-    return jobs_between(*(yield from store.count_places(place.order_key, place.position, _END)))
+def _behind(store: Store, entry: LineEntry | Head) -> Queries[int]:
+    return jobs_between(*(yield from store.count_places(entry.order_key, entry.position, _END)))

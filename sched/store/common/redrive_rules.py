@@ -81,11 +81,11 @@ def leave(batch: DeadResult, keys: Sequence[RunKey], why: Refusal) -> None:
     batch.runs = [key for key in batch.runs if key not in batch.left]
 
 
-def not_dead(key: RunKey, place: str | None) -> Refusal:
-    """The refusal of a named run that is not dead. `place` is its state or outcome."""
-    if place in STATES:
-        return refusal("live", state=place, run=f"{key.job_id}@{key.scheduled_for}")
-    return refusal("ended", outcome=place) if place else refusal("no_run")
+def not_dead(key: RunKey, state: str | None) -> Refusal:
+    """The refusal of a named run that is not dead. `state` is its state or outcome."""
+    if state in STATES:
+        return refusal("live", state=state, run=f"{key.job_id}@{key.scheduled_for}")
+    return refusal("ended", outcome=state) if state else refusal("no_run")
 
 
 def _judge(

@@ -54,14 +54,14 @@ def continue_at(store: Store, job: NewJob, job_id: str, runs: int, before: Locke
     assert row is not None
     row = row._replace(runs=runs, runs_left=schedule.max_runs and schedule.max_runs - runs)
     if before is not None:  # schedulers read forward in time, and would miss a due time in the past
-        place = before.place
+        timing = before.timing
         assert isinstance(before.old.when, Schedule)
         schedule = before.old.when  # the same times, with their calendar and their anchor
         row = row._replace(schedule=schedule.to_json())
         row = row._replace(
-            scheduled_for=place.cursor, next_run_at=max(place.due, row.now), zone_data=before.row.zone_data
+            scheduled_for=timing.cursor, next_run_at=max(timing.due, row.now), zone_data=before.row.zone_data
         )
-        switch = Switch(place.local(schedule, place.cursor), place.ran(schedule)).to_json()
+        switch = Switch(timing.local(schedule, timing.cursor), timing.ran(schedule)).to_json()
         entry = {"id": new_job_id(), "did": "continued", "by": "Rota", "reason": f"it replaces job {before.id}"}
         yield from store.note(job_id, {**entry, "at": rfc3339(row.now), "from": {}, "switch": switch}, CHANGES)
     kept = ("queue", "schedule", "policy", "version", "scheduled_for", "next_run_at", "zone_data", "runs", "runs_left")

@@ -1,6 +1,6 @@
-"""The parts of a search in steps (`Filter.recent`) that all stores share: its cursors, and the result of a step.
+"""The cursors and results of a search that tests a bounded number of rows at a time (`Filter.recent`).
 
-A cursor names an order, and has the sort key of the last row that a step has covered. So it never expires.
+A cursor names an order, and has the sort key of the last row that the search has covered. So it never expires.
 """
 
 import re

@@ -2,11 +2,12 @@
 
 Every store uses this, and provides the statements.
 
-Such a *start signal* carries the request of its submit. If its job ends without taking it, it *follows* the key: the next
-submit of the key or a scheduler passes it on, and starts a new job for it if need be. So a submit need not lock the run,
-and cannot lose a race with its end. All of this happens under the lock of the key.
+Such a signal carries the request of its submit. If its job ends without taking it, the signal stays with the key
+(`follows`): the next submit of the key or a scheduler passes it on, and starts a new job for it if need be. So a submit
+need not lock the run, and cannot lose a race with its end. All of this happens under the lock of the key.
 
-A *receipt* is a row among the idempotency keys. It makes a repeated submit a duplicate, wherever its signal is by then.
+Each submit leaves a receipt among the idempotency keys. So a repeated submit is a duplicate, wherever its signal is by
+then.
 """
 
 import hashlib

@@ -2,13 +2,13 @@
 
 Every store uses this, and provides the statements.
 
-A *step* is a part of a handler whose result is stored, so that a later attempt skips it. A *wait* is a step that ends
-at a time or with a signal. While a run waits it *sleeps*, without a worker. Sending a signal, beginning a wait and
-putting a run to sleep all lock the row of the run. So the run either sees the signal, or the signal wakes it.
+A wait is a step that ends at a time or with a signal. Meanwhile its run sleeps, without a worker. Sending a signal,
+beginning a wait and putting a run to sleep all lock the row of the run. So the run either sees the signal, or the
+signal wakes it.
 
-After a deploy, a run may have open waits that its code no longer has. These become *dormant* when the run goes to
-sleep: the store sets their `signals` to None, so that no signal wakes the run for them. They keep their deadlines, in
-case a later deploy brings them back.
+After a deploy, a run may have open waits that its code no longer has. When the run goes to sleep, the store sets their
+`signals` to None, so that no signal wakes the run for them. They keep their deadlines, in case a later deploy brings
+them back.
 """
 
 from collections.abc import Sequence

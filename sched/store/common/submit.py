@@ -58,14 +58,14 @@ def _submit(
     lines = store if any(job.order_key for job in everyone) else None
 
     def queries() -> Queries[list[JobRef | Refused]]:
-        places = (yield from reserve_places(lines, jobs)) if lines else []
+        entries = (yield from reserve_places(lines, jobs)) if lines else []
         if len(keyed) > 1 and not at_once:
             yield from store.reserve_keys(keyed)
         answers: list[JobRef | Refused] = []
         for submit in submits:
             answers += yield from submit.queries()
         if lines:
-            yield from lines.add_places(places)
+            yield from lines.add_places(entries)
         if ordered is jobs:
             return answers
         by_id = {job.id: answer for job, answer in zip(ordered, answers, strict=True)}

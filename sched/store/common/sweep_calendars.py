@@ -1,13 +1,14 @@
-"""Moves the stored next ticks (*cursors*) of schedules after a change of their calendar, or of the package `holidays`.
+"""Moves the cursors of schedules after a change of their calendar, or of the package `holidays`.
 
-A claim corrects an outdated cursor itself, but only when that is due. So the *sweep* is what lets a tick move to an earlier
-time. The client that changes a calendar sweeps at once, and each scheduler sweeps in each round of housekeeping.
+A claim corrects an outdated cursor itself, but only when that is due. So only this module lets a tick move to an
+earlier time. The client that changes a calendar runs it at once, and each scheduler runs it in each round of
+housekeeping.
 
-A sweep has no state: each cursor's mark says which calendar has computed it. So a later sweep finds whatever one has left: after
-a crash, behind a lock, or in a transaction that has not yet committed.
+It keeps no state: each cursor's mark says which calendar has computed it. So a later call finds the cursors that an
+earlier one has left: after a crash, behind a lock, or in a transaction that had not yet committed.
 
-A batch is read and computed without locks, and then written if its rows have not changed. So a sweep never waits for a lock on
-a job, and other writers of SQLite get their turn between two batches.
+It reads and computes a batch without locks, and then writes the batch if its rows have not changed. So it never waits
+for a lock on a job, and other writers can lock an SQLite file between two batches.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Submits of a named schedule with `on_conflict="replace"`, or *upserts*. Every store uses this.
+"""Upserts schedules: submits of a named schedule with `on_conflict="replace"`. Every store uses this.
 
 An upsert of a stored schedule is an update of its whole definition, so it treats due ticks as each update does.
 
@@ -130,7 +130,7 @@ def _change(store: Store, job_id: str, row: StoredJob, job: NewJob, add: Add) ->
     (ref,) = yield from add([job])
     if isinstance(ref, Refused):
         raise ref
-    row = yield from continue_at(store, job, job.id, before.place.runs, before)
+    row = yield from continue_at(store, job, job.id, before.timing.runs, before)
     if before.row.paused_by is not None:
         yield from store.change(job.id, Pause(before.row.paused_by, before.row.paused_reason)).queries()
     return JobRef(ref.id, duplicate=False, next_ticks=next_ticks(before.old.when, row.scheduled_for, row.runs_left))

@@ -1,4 +1,4 @@
-"""Backfills, which run the missed ticks (scheduled times) of a schedule. These tests skip a store without backfills."""
+"""Backfills. These tests skip a store without backfills."""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

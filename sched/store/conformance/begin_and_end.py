@@ -1,8 +1,4 @@
-"""Workers: begin, finish and return runs.
-
-A run begins only with the *dispatch number* of its latest message. The attempt then gets a number, its *fence*, and
-the store accepts writes only with the run's current fence. A *sweep* declares workers without heartbeats dead.
-"""
+"""Workers begin, finish and return runs. A begin needs the latest dispatch number, and a write the current fence."""
 
 import json
 from typing import Literal

@@ -1,6 +1,6 @@
 """Circuit breakers, which pause a limit if too many attempts fail, counted over all workers.
 
-A limit can divide its runs by a *key*, here the argument `n`. A breaker or a user can then pause a single key.
+The limit key is the argument `n`. A breaker or a user can pause a single key.
 """
 
 import json

@@ -286,10 +286,10 @@ def test_an_invalid_queue_name_is_refused(cluster: Cluster, queue: Any) -> None:
 def test_a_paused_job_is_not_claimed_and_records_who_paused_it(cluster: Cluster) -> None:
     scheduler = cluster.join()
     job = _stored(cluster, every(60))
-    held = cluster.change(job.id, Pause(ME, "too many"))
-    assert (held.changed, held.paused, held.by, held.reason) == (True, True, ME, "too many")
+    paused = cluster.change(job.id, Pause(ME, "too many"))
+    assert (paused.changed, paused.paused, paused.by, paused.reason) == (True, True, ME, "too many")
     again = cluster.change(job.id, Pause("you@there"))
-    assert (again.changed, again.by, again.at) == (False, ME, held.at)
+    assert (again.changed, again.by, again.at) == (False, ME, paused.at)
     cluster.testbed.pass_time(3600)
     assert cluster.claim(scheduler) == []
     assert cluster.shown(job.id).state == "paused"
@@ -361,8 +361,8 @@ def test_a_resumed_job_is_due_now_at_the_earliest(cluster: Cluster) -> None:
 def test_a_paused_queue_is_not_claimed_and_the_status_shows_who_paused_it(cluster: Cluster) -> None:
     other = cluster.job()
     cluster.submit(cluster.job(queue="slow"), other)
-    held = cluster.change("slow", Pause(ME, "the other side is down", queue=True))
-    assert (held.changed, held.by) == (True, ME)
+    paused = cluster.change("slow", Pause(ME, "the other side is down", queue=True))
+    assert (paused.changed, paused.by) == (True, ME)
     assert cluster.change("slow", Pause("you@there", queue=True)).by == ME
     assert cluster.open_queues() == ["mail"]
     cluster.testbed.pass_time(3600)

@@ -1,7 +1,4 @@
-"""Claims of schedulers, which turn due jobs into runs.
-
-A run gets a new *dispatch number* for each message. `fire` claims the due ticks (scheduled times) of schedules.
-"""
+"""Claims of schedulers: `claim` turns due one-off jobs into runs, and `fire` the due ticks of schedules."""
 
 from datetime import UTC, datetime, timedelta
 

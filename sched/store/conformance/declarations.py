@@ -1,7 +1,7 @@
 """Limits that workers declare for their handlers, while a deploy replaces the workers.
 
-A limit applies while a worker declares it. A run that waits for a limit is *held*, and stores its *gates*: its limits,
-each with the run's key in that limit. If a limit changes, the store rewrites the gates, a *portion* of runs at a time.
+A limit applies while a worker declares it. If a limit changes, the store rewrites the gates of the held runs, PORTION
+runs at a time.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Users' changes to a job also apply to its *held* runs, which wait until a limit lets them start."""
+"""Users' changes to a job also apply to its held runs."""
 
 from typing import Any
 

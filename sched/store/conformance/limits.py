@@ -1,6 +1,6 @@
-"""Limits on how many runs execute at once, or how often they start. A run is *held* until all its limits allow it.
+"""Limits on how many runs execute at once, or how often they start. A run is held until all its limits allow it.
 
-A limit can divide its runs by a *key*, here the argument `n`. The keys then *take turns*: they start runs round-robin.
+The limit key is the argument `n`. The keys of a limit start runs round-robin.
 """
 
 import json
@@ -345,7 +345,7 @@ def test_a_run_without_a_worker_does_not_block_a_limit(cluster: Cluster) -> None
 
 
 def test_groups_of_a_limit_do_not_starve_each_other(cluster: Cluster) -> None:
-    """Two queues share a limit, and tenants take turns in one of them."""
+    """Two queues share a limit, and tenants start runs round-robin in one of them."""
     cluster.queues = ["mail", "other"]
     gate = _Gate(cluster, Limit("stripe", running=1))
     gate.change(SetLimit("queue:mail", running=9))

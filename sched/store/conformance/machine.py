@@ -5,10 +5,7 @@ expired, lose responses and repeat statements. The store is real. This module si
 follow docs/explanation/protocol.md. Time passes only through `Testbed.pass_time` and `silence`, so a failure can be replayed from its
 steps.
 
-A *tick* is one scheduled time of a job. A claim turns it into a run, and gives the run a *dispatch number*, which
-changes when the run needs a new message. Such a run is *ready*. Each attempt gets a number, its *fence*, and the store
-accepts the attempt's outcome, its *end*, only with the current fence. A *sweep* declares processes (*nodes*) without
-heartbeats dead, and takes their runs back. A *history* is one sequence of steps that hypothesis has chosen.
+A run is `ready` while it needs a new message. A history is one sequence of steps that hypothesis has chosen.
 
 A test module needs a fixture `new_cluster` that returns a `Cluster` with an empty store on each call:
 
@@ -417,7 +414,7 @@ class Protocol(RuleBasedStateMachine):
 
     def _beat(self, node: int, watermark: int | None = None) -> bool:
         live = self.cluster.run(self.store.beat(node, {}, watermark)) is not None
-        assert live == (node not in self.gone), "a heartbeat revives no member"
+        assert live == (node not in self.gone), "a heartbeat revives no node"
         self.silent.discard(node)
         return live
 
@@ -437,7 +434,7 @@ class Protocol(RuleBasedStateMachine):
         for node in self.silent - set(self.gone):
             self.cluster.testbed.silence(node)  # after a long time without sweeps, the first one renews all leases
         done = self.cluster.run(self.store.sweep(LEASE, (), FOREVER))
-        assert set(done.dead_nodes) <= self.silent, "only silent members are declared dead"
+        assert set(done.dead_nodes) <= self.silent, "only silent nodes are declared dead"
         self.gone += done.dead_nodes
         lost = {key: run for key, run in self.runs.items() if run.owner in self.gone}
         cancelled = [key for key, run in lost.items() if run.stop_requested]
@@ -613,11 +610,11 @@ class Protocol(RuleBasedStateMachine):
 
     def _compare(self, w: Worker) -> None:
         """Lets a worker compare its runs with the store's, which takes back those that began without its knowledge."""
-        held = {(a.key, a.fence) for a in w.running}
+        executing = {(a.key, a.fence) for a in w.running}
         mine = {(key, run.fence): run for key, run in self.runs.items() if run.owner == w.node}
-        stopping = self.cluster.run(self.store.compare(w.node, held, w.doubtful))
-        assert stopping == {key for key in held if key in mine and mine[key].stop_requested}
-        for key, run in [(key, run) for (key, fence), run in mine.items() if (key, fence) not in held]:
+        stopping = self.cluster.run(self.store.compare(w.node, executing, w.doubtful))
+        assert stopping == {key for key in executing if key in mine and mine[key].stop_requested}
+        for key, run in [(key, run) for (key, fence), run in mine.items() if (key, fence) not in executing]:
             assert key in w.doubtful
             if run.stop_requested:
                 self._ended(key, "cancel")

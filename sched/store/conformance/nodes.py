@@ -1,7 +1,7 @@
-"""Nodes (schedulers and workers): heartbeats, and the recovery of runs that dead nodes left behind.
+"""Heartbeats of nodes, and the recovery of runs that dead nodes left behind.
 
-A *sweep* declares nodes without heartbeats dead, and requeues the runs of dead workers. It also *adopts* the runs of
-a scheduler that is gone, unless the broker has confirmed their messages: another scheduler then publishes them.
+A sweep requeues the runs of dead workers. Another scheduler publishes the runs of a scheduler that is gone
+(`Swept.adopted`), unless the broker has confirmed their messages.
 """
 
 import pytest
@@ -89,7 +89,7 @@ def test_the_first_sweep_after_a_pause_declares_no_node_dead(cluster: Cluster) -
     cluster.testbed.pass_time(60)
     cluster.testbed.silence(worker)
     assert cluster.recover(scheduler).dead_nodes == []
-    assert cluster.sweep().dead_nodes == [], "all members have a new lease"
+    assert cluster.sweep().dead_nodes == [], "all nodes have a new lease"
     assert cluster.lose(scheduler, worker).dead_nodes == [worker]
 
 
@@ -103,7 +103,7 @@ def test_an_outage_shorter_than_a_lease_uses_up_only_half_of_it(cluster: Cluster
     assert dead_after(2800) == []
     assert dead_after(0) == [], "a second scheduler sweeps before the next heartbeat"
     cluster.testbed.silence(worker)
-    assert dead_after(2800) == [worker], "slow sweeps still find a dead member"
+    assert dead_after(2800) == [worker], "slow sweeps still find a dead node"
 
 
 def test_a_node_keeps_a_lease_that_is_longer_than_the_schedulers(cluster: Cluster) -> None:

@@ -1,4 +1,4 @@
-"""`on_cancel`: when a run ends as cancelled, the store submits a job that cleans up after it, its *clean-up*."""
+"""`on_cancel`: when a run ends as cancelled, the store submits a job that cleans up after it."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Order keys: the jobs of a key form a *line*, and run one at a time, through each way in which a job can wait or end."""
+"""The jobs of an order key run one at a time, through each way in which a job can wait or end."""
 
 import json
 from typing import Any

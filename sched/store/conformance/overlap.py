@@ -1,7 +1,7 @@
 """Overlap policies, schedules that end after a number of runs, and counts of missed ticks.
 
-A *tick* is one scheduled time. The overlap policy decides about a tick that comes while a run of its job is *alive*,
-which means not ended. A run that has to wait for another run of its job is *held*.
+The overlap policy decides about a tick that comes while a run of its job has not ended. A run that has to wait for
+another run of its job is held.
 """
 
 from collections.abc import Callable

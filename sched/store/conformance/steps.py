@@ -1,8 +1,4 @@
-"""Steps, waits and signals.
-
-A *step* is a part of a handler whose result is stored. A *wait* is a step that ends at a time or with a signal, and
-meanwhile its run *sleeps*. A *call* is the row of a step that has no result, with its checkpoint and its latest error.
-"""
+"""Steps, waits and signals, and the checkpoint and latest error of a step that has no result yet."""
 
 import json
 from typing import Any

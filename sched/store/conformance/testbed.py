@@ -1,8 +1,4 @@
-"""The store under test, with shorthands for the requests of clients, schedulers and workers.
-
-A *node* is a scheduler or worker. A *sweep* declares nodes without heartbeats dead, and recovers runs that lost
-their worker or message. A *dispatch* is a claimed run that a scheduler has to publish.
-"""
+"""The store under test, with shorthands for the requests of clients, schedulers and workers."""
 
 import asyncio
 from collections.abc import Collection, Sequence

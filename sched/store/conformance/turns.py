@@ -1,7 +1,6 @@
-"""Fairness among very many keys of a limit. A key is a tenant, or the value of an argument, here `n`.
+"""Very many keys of a limit start their runs round-robin. A key is a tenant, or the argument `n`.
 
-The keys whose runs wait for the limit *take turns*: they start runs round-robin. A scheduler reads only about WINDOW
-keys at a time, so these tests use more than that.
+A scheduler reads only about WINDOW keys at a time, so these tests use more than that.
 """
 
 import json
@@ -58,8 +57,8 @@ def test_many_keys_take_turns_across_queues_and_schedulers_by_their_weights(clus
     _submit(cluster, [*range(1, _MANY)] * 3 + [50] * 30)
     _submit(cluster, [0, 1, 77] * 20, queue="other")
     _hold_all(gate)
-    turn = Counter(range(_MANY)) + Counter({50: 10})
-    assert _starts(gate, 2 * turn.total(), gate.scheduler, cluster.join()) == turn + turn
+    one_round = Counter(range(_MANY)) + Counter({50: 10})
+    assert _starts(gate, 2 * one_round.total(), gate.scheduler, cluster.join()) == one_round + one_round
 
 
 def test_many_tenants_take_turns_behind_a_limit_without_a_key(cluster: Cluster) -> None:

@@ -28,7 +28,7 @@ GOING = sa.select(t.queue.c.queue, t.queue.c.cap).where(~t.queue.c.paused)
 
 _ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id, ~t.BACKFILLED | t.GOES_NEXT)
 FREE_SCHEDULES = sa.select(t.job).where(_j.is_schedule, _j.waits_for == "limit", ~_j.paused, ~_ALIVE)
-"""Schedules that have waited for their runs to end, and can continue. A backfilled run counts only if it has the turn."""
+"""Schedules that have waited for their runs to end, and can continue. A backfilled run counts only if it goes next."""
 
 _HELD = sa.select(*t.RUN).where(_r.waits_for == "limit").order_by(_r.due_at).with_for_update(skip_locked=True)
 _PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), t.PUBLISHED)
@@ -135,9 +135,9 @@ def admit(store: Base, node: int, most: int) -> Queries[list[Run]]:
     A run whose gates are outdated does not start. It returns to the schedulers, whose next claim computes new gates.
     """
     at = yield from store.lock_limits()
-    turns, runs = (yield from next_starts(store, at, most, dry=False)), []
-    for group, number in turns.take.items():
-        first = _BEGUN_FIRST if group.begun else _PROBES if group in turns.probes else _HELD
+    admission, runs = (yield from next_starts(store, at, most, dry=False)), []
+    for group, number in admission.take.items():
+        first = _BEGUN_FIRST if group.begun else _PROBES if group in admission.probes else _HELD
         which = _r.limit_group == group.limit_group if group.begun else t.in_group(group.limit_group, group.priority)
         runs += [Run(*row) for row in (yield Query(first.where(which).limit(number)))]
     passed = yield from gates_of(store, runs)
@@ -145,7 +145,7 @@ def admit(store: Base, node: int, most: int) -> Queries[list[Run]]:
     runs = [run for run in runs if passed[run.key] == run.limit_group]
     paused = yield from hold_paused(runs)
     starting = [run for run in runs if run.key not in paused]
-    if states := turns.states_after(str(run.limit_group) for run in starting):
+    if states := admission.states_after(str(run.limit_group) for run in starting):
         limits = yield from store.named_limits(list(states))
         yield from store.write_limits({name: replace(limits[name], state=state) for name, state in states.items()})
     starting = [run._replace(due_at=min(run.due_at, rfc3339(at))) for run in starting]  # see backfill.GIVE_WAY

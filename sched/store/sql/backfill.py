@@ -1,7 +1,6 @@
 """Backfills in the SQL store (`sched/store/common/backfill.py`).
 
-A backfill adds runs for past *ticks*, the times for which a job was scheduled. This store has one row for each tick, so
-the new run replaces an ended one.
+This store has one row for each tick, so the new run replaces an ended one.
 """
 
 from collections.abc import Sequence
@@ -51,7 +50,7 @@ def add_fills(store: Base, job_id: str, schedule: Schedule, fills: Sequence[Fill
         )
         for fill in fills
     ]
-    # The runs get their column `limit_group` now, because it also records that they must not overlap. That rule comes from
+    # The runs get their limit group at once, because it also records that they must not overlap. That rule comes from
     # the schedule's `overlap` policy, and the schedule may have ended by the time that they are due.
     mine = gates((yield from limits_of(store, [job]))(job), runs[0], alone=forbids_overlap(job.schedule))
     replaced = yield from store.runs_of([run.key for run in runs])

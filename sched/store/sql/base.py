@@ -127,7 +127,7 @@ class Base(BaseStore):
     def numbers(count: int) -> Queries[list[int]]:
         """The next numbers of the store's counter. Others who need numbers wait until this transaction ends.
 
-        Such a number identifies one publication of a run (*dispatch number*), one attempt (*fence*), or one event.
+        Each serves as a dispatch number, as a fence, or as the number of an event.
         """
         yield Query(_COUNT_ON, {"count": count})
         ((last,),) = yield Query(_LAST)
@@ -135,7 +135,7 @@ class Base(BaseStore):
 
     @staticmethod
     def check_live(node: int) -> Queries[None]:
-        """Locks the row of the calling scheduler or worker, so that no scheduler declares it dead meanwhile.
+        """Locks the row of the calling node, so that no scheduler declares it dead meanwhile.
 
         Raises Superseded if it has already been declared dead, or has left.
         """

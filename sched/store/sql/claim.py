@@ -1,4 +1,4 @@
-"""A scheduler's claims in the SQL store: one-off jobs that are due, and *ready* runs.
+"""A scheduler's claims in the SQL store: one-off jobs that are due, and runs that are ready.
 
 A run is ready if it needs a new message, for example after a redrive, and its `ready_at` has come.
 """
@@ -96,14 +96,14 @@ def claim(store: Base, node: int, closed: Collection[str], limit: int) -> Querie
             break
     claims = len(runs)
     runs = yield from store.dispatch((yield from hold(store, runs, new)), node, now)
-    turns = yield from next_starts(store, datetime.fromisoformat(now), limit)
+    admission = yield from next_starts(store, datetime.fromisoformat(now), limit)
     firing = any(kind == "schedule" and at <= now for (kind, _), at in next_due.items())
-    firing = firing or bool(turns.take) or bool((yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)))))
+    firing = firing or bool(admission.take) or bool((yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)))))
     firing = firing or any(urgent["ticks"].values())
     poll, soonest = BACKLOG_SECONDS if closed else POLL_SECONDS, BACKLOG_SECONDS if any(urgent.values()) else 0.02
     later = min((seconds_between(now, at) for at in next_due.values()), default=POLL_SECONDS)
-    wait = 0.0 if claims or firing or renewing else min(poll, turns.wait, notes_s, max(later, soonest))
-    return Claimed(sorted(run.to_dispatch() for run in runs), wait, firing or bool(turns.states), caps)
+    wait = 0.0 if claims or firing or renewing else min(poll, admission.wait, notes_s, max(later, soonest))
+    return Claimed(sorted(run.to_dispatch() for run in runs), wait, firing or bool(admission.states), caps)
 
 
 @transaction()

@@ -1,12 +1,14 @@
-"""Connections to an SQL database. A *connection* is a connection that runs Rota's transactions, retries them, and reconnects.
+"""Connections that run Rota's transactions on an SQL database, retry them, and reconnect.
 
-All connections are synchronous underneath, and an `AsyncSqlConnection` runs its transactions in a thread.
+`SqlConnection` is synchronous, and `AsyncSqlConnection` runs one in a thread.
 
-SQLite has one writer at a time. So the connections of a process share a lock, which is faster than SQLite's own polling.
-If another process or a handler's transaction has locked the file, a connection releases that lock and tries again.
+SQLite has one writer at a time. So the connections of a process share a lock, which is faster than SQLite's own
+polling. If another process or a handler's transaction has locked the file, a connection releases that lock and tries
+again.
 
 An SQLite connection must not be open during a fork. The child would believe that it holds its parent's file locks, and
-could write to a log that the parent has deleted. So a fork waits for the lock, and closes the connections of all connections.
+could write to a log that the parent has deleted. So a fork waits for the lock, and closes each `SqlConnection` to
+SQLite.
 """
 
 import asyncio
@@ -36,7 +38,7 @@ from rota.sched.store.sql.errors import (
 from rota.sched.store.transaction import Queries, Query, Transaction
 from sqlalchemy import exc
 
-# The following functions limit how long a connection's driver waits for the server. SQLAlchemy has no option for this.
+# The following functions limit how long the driver waits for the server. SQLAlchemy has no option for this.
 
 CONNECT_SECONDS = 10
 _LEAST = 0.1
@@ -48,11 +50,11 @@ So a long transaction can finish after its deadline, as long as the server answe
 _HASTY = "rota_hasty"
 """The key in `Connection.info` that says whether the session has the shortest wait for locks."""
 _DEADLINE: ContextVar[float] = ContextVar("deadline")
-"""The deadline of the connection that is connecting."""
+"""The deadline of the current call of `connect`."""
 
 
 def limit_connecting(engine: sa.Engine) -> None:
-    """Prepares an engine for `connect`. SQLite does not wait for a locked file, because the connection does that."""
+    """Prepares an engine for `connect`. SQLite does not wait for a locked file, because `SqlConnection` does that."""
 
     @sa.event.listens_for(engine, "do_connect")
     def limit(_dialect: object, _record: object, args: list[Any], options: dict[str, Any]) -> Any:
@@ -72,9 +74,9 @@ def connect(engine: sa.Engine, deadline: float) -> sa.Connection:
 
 
 def _limited[T](driver: Any, queries: Queries[T], deadline: float) -> Queries[T]:
-    """Adds a deadline to the *steps* of a transaction, a generator that yields its queries.
+    """Adds a deadline to the queries of a transaction.
 
-    `driver` is a connection of PyMySQL. Each statement and the commit fail if the server has not answered by `deadline`.
+    `driver` is PyMySQL's connection. Each statement and the commit fail if the server has not answered by `deadline`.
     """
     rows: Any = None
     try:
@@ -118,7 +120,7 @@ _WRITERS: dict[int, tuple[str | None, int]] = {}
 def note_writers(engine: sa.Engine) -> None:
     """Tracks the transactions on this engine.
 
-    A connection then raises an error, instead of waiting for a transaction of its own thread.
+    An `SqlConnection` then raises an error, instead of waiting for a transaction of its own thread.
     """
 
     def begin(connection: sa.Connection) -> None:
@@ -132,7 +134,7 @@ def note_writers(engine: sa.Engine) -> None:
 
 
 _SQLITE_LOCK = threading.RLock()
-"""A connection holds this lock while it uses SQLite."""
+"""An `SqlConnection` holds this lock while it uses SQLite."""
 _OPEN: weakref.WeakSet[SqlConnection] = weakref.WeakSet()
 """The connections that have opened an SQLite file."""
 
@@ -211,10 +213,10 @@ class SqlConnection:
         connection = self._connection or self._open(deadline)
         connection.info[READS] = txn.reads
         with connection.begin() as transaction:
-            steps = _with_lock_limit(connection, txn)
+            queries = _with_lock_limit(connection, txn)
             if connection.dialect.driver == "pymysql":
-                steps = _limited(connection.connection.dbapi_connection, steps, deadline)
-            value = drive(connection, steps)
+                queries = _limited(connection.connection.dbapi_connection, queries, deadline)
+            value = drive(connection, queries)
             if txn.dry:
                 transaction.rollback()
             self._committing = not txn.dry
@@ -276,7 +278,7 @@ class AsyncSqlConnection:
 
 
 def drive[T](connection: sa.Connection, queries: Queries[T]) -> T:
-    """Runs steps on a connection. The caller begins and ends the transaction."""
+    """Runs queries on a connection. The caller begins and ends the transaction."""
     try:
         query: Any = next(queries)
         while True:

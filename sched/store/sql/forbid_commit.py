@@ -1,4 +1,4 @@
-"""*Seals* a handler's transaction: the database refuses any statement of the handler that would end it, so only Rota can."""
+"""Makes the database refuse any statement of a handler that would end its transaction, so that only Rota can end it."""
 
 import re
 import sqlite3
@@ -33,7 +33,7 @@ def forbid_commit(connection: sa.Connection) -> AbstractContextManager[None]:
 
 @contextmanager
 def _authorizer(connection: sa.Connection) -> Iterator[None]:
-    """Seals an SQLite transaction with an authorizer.
+    """Forbids commits in SQLite with an authorizer.
 
     SQLite calls it only to prepare a statement, so the engine must not cache statements.
 
@@ -92,7 +92,7 @@ def _open(connection: sa.Connection) -> bool:
 
 @contextmanager
 def _in_own_session(connection: sa.Connection) -> Iterator[None]:
-    """Seals a transaction in MariaDB or MySQL, and resets the session afterwards.
+    """Forbids commits in MariaDB or MySQL, and resets the session afterwards.
 
     If it is not reset, no other run gets the connection.
     """

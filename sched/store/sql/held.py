@@ -1,4 +1,4 @@
-"""Statements that pause and update runs which wait for a limit, in the SQL store (`sched/store/common/limits/held.py`)."""
+"""Statements that pause and update held runs in the SQL store (`sched/store/common/limits/held.py`)."""
 
 import json
 from collections.abc import Sequence
@@ -48,9 +48,11 @@ def write_held(store: Base, job_id: str, runs: Sequence[HeldRun]) -> Queries[Non
     changes, now = {RunKey(job_id, run.tick): run for run in runs}, (yield from store.now())
     changed = []
     for key, run in (yield from store.runs_of(changes)).items():
-        _, limits, again = changes[key]
+        _, limit_group, again = changes[key]
         changed.append(
-            run.withdrawn(max(now, run.due_at))._replace(limit_group=limits) if again else run.held(limits, "pause")
+            run.withdrawn(max(now, run.due_at))._replace(limit_group=limit_group)
+            if again
+            else run.held(limit_group, "pause")
         )
     yield from store.write(changed)
 
@@ -89,10 +91,10 @@ def hold_paused(runs: Sequence[Run]) -> Queries[dict[RunKey, Run]]:
         return {}
     locked = dict((yield Query(_PAUSED.with_for_update(skip_locked=True), {"keys": sorted(since)})))
     held = {}
-    # A held run must name at least one limit in its column `limit_group`. So a run without any gets the one that forbids
-    # overlapping runs of its job, until a scheduler computes the column again.
+    # The limit group of a held run must name at least one limit. So a run without any gets the one that forbids
+    # overlapping runs of its job, until a scheduler computes the limit group again.
     for run in stopped:
-        limits = str(run.limit_group or gates((), run, alone=True))
-        held[run.key] = run.held(limits, "pause" if run.key in own or run.job_id in locked else "limit")
+        limit_group = str(run.limit_group or gates((), run, alone=True))
+        held[run.key] = run.held(limit_group, "pause" if run.key in own or run.job_id in locked else "limit")
     yield from Base.replace_rows([*held.values()])
     return held

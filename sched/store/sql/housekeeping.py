@@ -1,4 +1,4 @@
-"""The round of maintenance in the SQL store, and what it deletes: old history, expired keys and unused queues."""
+"""Housekeeping in the SQL store, and what it deletes: old history, expired keys and unused queues."""
 
 from collections.abc import Sequence
 from datetime import datetime
@@ -32,7 +32,7 @@ PORTION = 1000
 SHORTER_SECONDS = 150
 """The store reports a scheduler's shorter `history_keep` for this long after that scheduler's last round."""
 NODE_SECONDS = 2 * 86_400.0
-"""The rows of schedulers and workers are kept this long after their processes have ended."""
+"""The row of a node is kept this long after its process has ended."""
 
 
 async def run_housekeeping(

@@ -161,10 +161,10 @@ def _new_gates(store: Base, runs: Sequence[Run]) -> Queries[dict[RunKey, str | N
 
 def hold(store: Base, runs: Sequence[Run], new: Collection[RunKey]) -> Queries[list[Run]]:
     """Holds the runs that have limits. Returns the others."""
-    limits = yield from gates_of(store, runs, new)
-    yield from store.write(run.held(mine) for run in runs if (mine := limits[run.key]))
-    store.bookmarks.note(filter(None, limits.values()))
-    return [run._replace(limit_group=None) for run in runs if not limits[run.key]]
+    groups = yield from gates_of(store, runs, new)
+    yield from store.write(run.held(mine) for run in runs if (mine := groups[run.key]))
+    store.bookmarks.note(filter(None, groups.values()))
+    return [run._replace(limit_group=None) for run in runs if not groups[run.key]]
 
 
 def gates_of(store: Base, runs: Sequence[Run], new: Collection[RunKey] = ()) -> Queries[dict[RunKey, str | None]]:

@@ -1,7 +1,7 @@
 """Mailboxes in the SQL store: temporary queues for commands, replies and events (`sched/store/common/mailboxes.py`).
 
-`post` and `take_messages` begin without SQLite's write lock, because most calls write nothing. If SQLite refuses a later
-write, the transaction is repeated.
+`post` and `take_messages` begin without SQLite's write lock, because most calls write nothing. If SQLite refuses a
+later write, the transaction is repeated.
 """
 
 import uuid
@@ -12,14 +12,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import shifted
 from rota.sched.store.common.mailboxes import check_names, fitting
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.by_primary_key import (
-    KEYS,
-    MOST_KEYS,
-    Delete,
-    delete_some,
-    in_portions,
-    locking,
-)
+from rota.sched.store.sql.by_primary_key import KEYS, MOST_KEYS, Delete, delete_some, in_portions, locking
 from rota.sched.store.transaction import Queries, Query, transaction
 lazy from rota.sched.store.features import Binding
 lazy from rota.sched.store.sql.base import Base
@@ -97,7 +90,7 @@ def count_messages(store: Base, name: str) -> Queries[int]:
 
 @transaction()
 def forget(store: Base) -> Queries[bool]:
-    """Deletes a batch of expired message. Returns whether more may be left."""
+    """Deletes a batch of expired messages. Returns whether more may be left."""
     now, more = (yield from store.now()), False
     for table, over in (
         (t.mailbox_lease, _m.until <= now),

@@ -69,7 +69,7 @@ def _upgrade(engine: sa.Engine) -> None:
 
 
 def _live(connection: sa.Connection) -> list[Any]:
-    """The schedulers and workers whose last heartbeat is recent enough for them to count as running."""
+    """The nodes whose last heartbeat is recent enough for them to count as running."""
     m, clock = t.member.c, CLOCKS.get(connection.dialect.name)
     now = rfc3339(connection.scalar(sa.text(clock)).replace(tzinfo=UTC) if clock else datetime.now(UTC))
     rows = connection.execute(

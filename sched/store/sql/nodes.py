@@ -1,4 +1,4 @@
-"""Schedulers and workers in the SQL store: they join, send heartbeats and leave."""
+"""Nodes in the SQL store: they join, send heartbeats and leave."""
 
 import json
 from collections.abc import Mapping
@@ -55,7 +55,7 @@ def leave(
 def _report(
     node: int, now: str, stats: Mapping[str, Any] | None, watermark: int | None, **changed: str
 ) -> Queries[bool]:
-    """Updates the row of a scheduler or worker, and stamps its statistics with the day. Returns whether it is live."""
+    """Updates the row of a node, and stamps its statistics with the day. Returns whether it is live."""
     mine = (t.member.c.id == node, t.member.c.state == "live")
     rows = yield Query(sa.select(t.member.c.watermark).where(*mine).with_for_update())
     if rows:

@@ -104,22 +104,22 @@ def lock_lines(store: Base, added: Mapping[str, int]) -> Queries[dict[str, int]]
 
 
 def add_places(store: Base, places: Sequence[LineEntry], *, redriven: bool = False) -> Queries[None]:
-    ids = [place.job_id for place in places]
+    ids = [entry.job_id for entry in places]
     if redriven:
         yield from in_portions(
             sa.update(t.run).where(_r.job_id.in_(KEYS)).values(waits_for="turn", ready_at=None, expires_at=None), ids
         )
     else:
         stored = {job_id for (job_id,) in (yield from in_portions(sa.select(_j.id).where(_j.id.in_(KEYS)), ids))}
-        places = [place for place in places if place.job_id in stored]
+        places = [entry for entry in places if entry.job_id in stored]
     if places:  # a search for the places of an earlier try would lock a gap in a caller's SERIALIZABLE transaction
         if store.dialect in MYSQL:
-            yield from insert_missing(t.order_place, [place._asdict() for place in places])
+            yield from insert_missing(t.order_place, [entry._asdict() for entry in places])
         else:
-            placed = {place.job_id for place in (yield from places_of(ids))}
-            if new := [place._asdict() for place in places if place.job_id not in placed]:
+            placed = {entry.job_id for entry in (yield from places_of(ids))}
+            if new := [entry._asdict() for entry in places if entry.job_id not in placed]:
                 yield Query(sa.insert(t.order_place), new)
-        yield from note_lines({place.order_key for place in places})
+        yield from note_lines({entry.order_key for entry in places})
 
 
 def places_of(ids: Sequence[str]) -> Queries[list[LineEntry]]:
@@ -155,11 +155,11 @@ def leave_lines(ids: Sequence[str], *, dead: bool) -> Queries[None]:
 
 
 def _leave(ids: Sequence[str], *, dead: bool) -> Queries[None]:
-    places = [LineEntry(*row) for row in (yield from in_portions(locking(_PLACES, t.order_place), ids))]
+    entries = [LineEntry(*row) for row in (yield from in_portions(locking(_PLACES, t.order_place), ids))]
     blocking = sa.select(_r.job_id).where(_r.job_id.in_(KEYS), ~_CALLED_OFF)
     blocks = {job_id for (job_id,) in (yield from in_portions(blocking, ids))} if dead else set()
-    leaving = {each.job_id: each.order_key for each in places if each.release_on_dead or each.job_id not in blocks}
-    staying = [place.job_id for place in places if place.job_id not in leaving]
+    leaving = {each.job_id: each.order_key for each in entries if each.release_on_dead or each.job_id not in blocks}
+    staying = [entry.job_id for entry in entries if entry.job_id not in leaving]
     yield from in_portions(sa.update(t.order_place).where(_p.job_id.in_(KEYS)).values(died=True), staying)
     yield from in_portions(Delete(t.order_place).where(_p.job_id.in_(KEYS)), leaving)
     yield from note_lines(set(leaving.values()))
@@ -234,7 +234,7 @@ def count_places(key: str, above: int, below: int) -> Queries[tuple[int, int, in
 
 def dead_places(most: int) -> Queries[list[tuple[LineEntry, int]]]:
     dead = sa.select(*_PLACE, _l.last).join(t.order_line, _l.order_key == _p.order_key).where(_p.died == sa.true())
-    return [(LineEntry(*place), last) for *place, last in (yield Query(dead.limit(most)))]
+    return [(LineEntry(*entry), last) for *entry, last in (yield Query(dead.limit(most)))]
 
 
 def heads() -> Queries[list[Head]]:

@@ -119,8 +119,10 @@ def _paused_runs() -> sa.Select[Any]:
         "waits_for": sa.case((r.waits_for == "turn", "turn")),
         "version": sa.literal(1),
     }
-    held_up = later.ended_at.is_(None) & pauses.paused_at("run", later.job_id + "@" + later.scheduled_for).is_not(None)
-    twin = sa.exists().where(later.job_id == r.job_id, later.scheduled_for > r.scheduled_for, held_up)
+    is_paused = later.ended_at.is_(None) & pauses.paused_at("run", later.job_id + "@" + later.scheduled_for).is_not(
+        None
+    )
+    twin = sa.exists().where(later.job_id == r.job_id, later.scheduled_for > r.scheduled_for, is_paused)
     columns = (own.get(each.name, sa.null()).label(each.name) for each in t.job.c)
     paused = sa.select(*columns).select_from(t.pause.join(t.run, pauses.OF_RUN))
     return paused.where(r.ended_at.is_(None), ~twin, ~sa.exists().where(t.job.c.id == r.job_id))
@@ -154,8 +156,10 @@ def _conditions(store: Base, kind: RowKind, which: Filter, c: Any) -> Queries[li
     elif jobs and which.state == "due":
         where += [~c.paused, c.waits_for.is_(None), c.next_run_at <= (yield from store.now())]
     elif which.state is not None:
-        held = sa.or_(c.paused, c.queue.in_(_PAUSED_QUEUES)) if jobs else None
-        where.append(_state(c, which) == which.state if held is None else held if which.state == "paused" else ~held)
+        paused = sa.or_(c.paused, c.queue.in_(_PAUSED_QUEUES)) if jobs else None
+        where.append(
+            _state(c, which) == which.state if paused is None else paused if which.state == "paused" else ~paused
+        )
     # All databases agree on the lower case of ASCII.
     if which.error is not None and which.error.isascii() and kind != "dead":
         text = sa.func.lower(sa.func.coalesce(c.reason, "") + " " + sa.func.coalesce(c.errors, ""))

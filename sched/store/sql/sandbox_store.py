@@ -1,6 +1,6 @@
-"""The store of a *sandbox*, in which users test their jobs without servers.
+"""The store of a sandbox, in which users test their jobs without servers.
 
-Code under test can make a *request*, such as a submit, on a connection to any database, or on a mock:
+Code under test can submit, or make another request, on a connection to any database, or on a mock:
 
 - A request on a connection to the sandbox's own file joins that connection's transaction.
 - A request on another connection or session of SQLAlchemy gets its answer from a dry run, and takes effect at the

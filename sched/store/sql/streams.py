@@ -65,7 +65,7 @@ def stream_entries(key: RunKey, sources: Sequence[str]) -> Queries[list[Entry]]:
 @transaction(reads=True)
 def stream_pages(places: Sequence[StreamPosition], most: int) -> Queries[list[Page]]:
     # Each query may see a later state. A claim turns a job into a run, and only a live run adds entries, so this order misses nothing.
-    ids = {place.job_id for place in places}
+    ids = {each.job_id for each in places}
     due = dict((yield from in_portions(_DUE, ids)))
     live = {(job_id, tick) for job_id, run in (yield from in_portions(_LIVE, ids)) for tick in (run, None)}
     pages = []

@@ -25,7 +25,7 @@ lazy from rota.sched.model.access import Right
 lazy from rota.sched.model.job import NewJob
 
 VERSION = 6
-"""The version of the schema. Members refuse any other, so the first migration of each release raises it."""
+"""The version of the schema. Nodes refuse any other, so the first migration of each release raises it."""
 
 metadata = sa.MetaData()
 
@@ -293,8 +293,8 @@ step = _table(
     "step",
     "job_id scheduled_for step_name",
     "number begun_at checked_at",
-    "ended_at result until signals signal_name outcome_number after_outcome call_of error attempts checkpoint call_id fingerprints "
-    "timed_out waits_for",
+    "ended_at result until signals signal_name outcome_number after_outcome call_of error attempts checkpoint call_id "
+    "fingerprints timed_out waits_for",
     sa.Index("rota_step_checked", "checked_at"),
     sa.Index("rota_step_call", "call_id"),
 )
@@ -370,7 +370,7 @@ member = _numbered(
 store = _table("store", "id", "version", "swept_at scanned_at kept_at keep_s keep_set_at")
 """One row: the store's permanent id, the version of its schema, and the times of the last sweep and housekeeping."""
 migration = _table("migration", "version_num", "")
-"""One row: the latest migration that has run. Members do not read it, and they work without this table."""
+"""One row: the latest migration that has run. Nodes do not read it, and they work without this table."""
 
 number = _table("number", "name", "last")
 """The counter that numbers each publication of a run (dispatch number), each attempt (fence) and each event.

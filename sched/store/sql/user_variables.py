@@ -1,7 +1,7 @@
 """Keeps the user variables of one run, such as `@total` in MariaDB and MySQL, from leaking to the other runs of its group.
 
-A *group* is several runs whose `ctx.write` statements share one transaction, and neither server can reset a session
-inside a transaction. MariaDB lists the variables, so a run that sets one fails its group, and then commits alone.
+The `ctx.write` statements of several runs can share one transaction, and neither server can reset a session inside a
+transaction. MariaDB lists the variables, so a run that sets one fails its group, and then commits alone.
 
 MySQL lists them only in its performance schema, which can be off, and needs a grant. So after each run, Rota restores
 every variable that the writes, the triggers and the routines name.

@@ -122,7 +122,7 @@ def discard_if_blocking(store: Store, job_id: str, tick: str | None, why: str) -
 
     So cancelling that job lets the next one start. Returns whether the job was discarded.
     """
-    if not any(place.died for place in (yield from store.places_of([job_id]))):
+    if not any(entry.died for entry in (yield from store.places_of([job_id]))):
         return False
     runs = [
         RunKey(job_id, run["scheduled_for"]) for run in (yield from store.rows("dead", Filter(job=job_id, tick=tick)))

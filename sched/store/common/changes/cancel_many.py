@@ -1,7 +1,8 @@
 """Cancels many jobs and runs in one transaction, as far as they need no care of their own.
 
-The transaction takes only *idle* targets. A run is idle if it is not running. A job is idle if it has no live run and no members of its
-own. A job or run that has called children is never idle. Neither is a schedule that Rota remembers after its end (`note_declared`).
+The transaction takes only idle jobs and runs. It leaves a run that is running, and a job that has a live run or members
+of its own. It also leaves a job or run that has called children, and a schedule that Rota remembers after its end
+(`note_declared`).
 
 The transaction waits for no lock, so it can neither deadlock nor keep its jobs locked for long.
 """

@@ -43,7 +43,7 @@ from rota.sched.model.former_times import retimings
 from rota.sched.model.planning import TickPlan
 from rota.sched.model.policy import DEFAULTS, Policy
 from rota.sched.model.request import args_text
-from rota.sched.store.common.calendars import held, stored_bound
+from rota.sched.store.common.calendars import bound_and_locked, stored_bound
 from rota.sched.store.common.calls_by_name import announced, handler_of
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
@@ -105,7 +105,7 @@ def _definition(row: StoredJob) -> Definition:
     return Definition(row.handler, row.queue, row.tenant, args_text(row.args, sys.maxsize), when, policy)
 
 
-def _place(row: StoredJob) -> TimingState:
+def _timing(row: StoredJob) -> TimingState:
     last = next(reversed(retimings(row.changes)), None)
     return TimingState(
         row.scheduled_for,
@@ -122,30 +122,30 @@ def _place(row: StoredJob) -> TimingState:
 
 @dataclass(frozen=True, slots=True)
 class LockedJob:
-    """A job whose row is locked, with its definition and its position in its schedule (`place`)."""
+    """A job whose row is locked, with its definition and its position in its schedule (`timing`)."""
 
     store: Store
     id: str
     row: StoredJob
     old: Definition
-    place: TimingState
+    timing: TimingState
 
     @classmethod
     def of(cls, store: Store, job_id: str, row: StoredJob) -> LockedJob:
-        return cls(store, job_id, row, _definition(row), _place(row))
+        return cls(store, job_id, row, _definition(row), _timing(row))
 
     def bound(self) -> Queries[LockedJob]:
-        """Returns the job with its calendar, and with the cursor that a sweep would give it (`sweep_calendars.py`)."""
+        """Returns the job with its calendar, and with the cursor that `sweep_calendars.py` would give it."""
         if not isinstance(self.old.when, Schedule) or self.old.when.calendar is None:
             return self
-        row, place = self.row, self.place
+        row, timing = self.row, self.timing
         if schedule := (yield from stored_bound(self.store, row.schedule)):
             with suppress(UsageError, ValueError, TypeError):  # an update has to be able to mend a damaged row
                 tick, due, mark = corrected(
-                    schedule, self.id, place.cursor, place.due, row.now, row.zone_data, back=False
+                    schedule, self.id, timing.cursor, timing.due, row.now, row.zone_data, back=False
                 )
                 row = row._replace(scheduled_for=tick, next_run_at=due, zone_data=mark)
-        return LockedJob(self.store, self.id, row, replace(self.old, when=schedule), _place(row))
+        return LockedJob(self.store, self.id, row, replace(self.old, when=schedule), _timing(row))
 
     def carry_out(self, change: Change[Any]) -> Queries[Any]:
         if isinstance(change, Update):
@@ -190,10 +190,10 @@ class LockedJob:
             yield from self.store.note_members_paused(self.id)
         if state.changed:
             yield from self._record(change, "paused" if state.paused else "resumed", version=self.row.version)
-            if self.place.live:
+            if self.timing.live:
                 yield from (pause_ticks if state.paused else resume_ticks)(self.store, self.id)
             if not state.paused:
-                yield from self.store.wake(self.id, at_once=bool(self.place.live))
+                yield from self.store.wake(self.id, at_once=bool(self.timing.live))
         return replace(state, waits=waits, members=0 if whole else None)
 
     # Extra runs.
@@ -202,14 +202,14 @@ class LockedJob:
         """Adds an extra run, scheduled for now. Raises Refused if the overlap policy forbids it next to a live run."""
         done = yield from self._done(change, "triggered")
         if done is not None:
-            return Triggered(RunKey(self.id, done["run"]), self.place.paused)
+            return Triggered(RunKey(self.id, done["run"]), self.timing.paused)
         self._refuse_if_waiting()
         self._check_overlap(self.old.when)
         run = yield from self._run_now(self.old.policy)
         yield from self._record(change, "triggered", version=self.row.version, run=run)
         yield from write_receipt(self.store, self._receipt(change), self.row.version, run)
         yield from self.store.wake(self.id, at_once=True)
-        return Triggered(RunKey(self.id, run), self.place.paused)
+        return Triggered(RunKey(self.id, run), self.timing.paused)
 
     def _refuse_if_waiting(self) -> None:
         if self.old.policy.needs:
@@ -226,7 +226,7 @@ class LockedJob:
         if isinstance(when, Once):
             remedy = f"`rota update {self.id} --in 0s` makes it due now"
             raise Refused(f"job {self.id} runs once, and only schedules can have extra runs: {remedy}")
-        if self.place.live and isinstance(when, Schedule) and when.overlap != "allow":
+        if self.timing.live and isinstance(when, Schedule) and when.overlap != "allow":
             raise Refused(
                 f"a run of job {self.id} is alive, and overlap={when.overlap} allows no second one: wait for it to end "
                 f"(`rota runs --job {self.id}`), or cancel it"
@@ -243,7 +243,7 @@ class LockedJob:
         if done is not None:
             return self._unchanged(done["version"], changed=done.get("changed", True), run=done.get("run"))
         old, version = self.old, self.row.version
-        new = edits.revised(self.id, old, change, self.row.now, self.place.cursor)
+        new = edits.revised(self.id, old, change, self.row.now, self.timing.cursor)
         new = yield from self._with_defaults(new, change)
         if isinstance(new.when, Schedule):
             new = replace(new, when=(yield from self._with_calendar(new.when)))
@@ -291,20 +291,20 @@ class LockedJob:
         old = self.old.when
         if isinstance(old, Schedule) and old.days is not None and old.own_calendar == new.calendar is not None:
             return new.using(old.days)
-        return (yield from held(self.store, new))
+        return (yield from bound_and_locked(self.store, new))
 
     def _store(self, change: Update, new: Definition, version: int, plan: Amended) -> Queries[str | None]:
         """Carries out the plan of an update. Returns the extra run, if it adds one."""
         old = self.old
-        revising = bool(self.place.live) and replace(new, when=old.when) != old
+        revising = bool(self.timing.live) and replace(new, when=old.when) != old
         if plan.settled.fire or plan.settled.skipped:
             yield from self._settle(plan, new.when)
         columns = self._columns(new, version, plan)
         yield from self.store.redefine(self.id, columns)
         yield from watch_again(self.store, self.id, old.policy, new.policy, columns["scheduled_for"], self.row.now)
         if new.when != old.when:
-            timing = {name: columns[name] for name in ("schedule", "scheduled_for", "runs", "runs_left")}
-            yield from note_declared(self.store, self.id, self.row._replace(**timing))
+            moved = {name: columns[name] for name in ("schedule", "scheduled_for", "runs", "runs_left")}
+            yield from note_declared(self.store, self.id, self.row._replace(**moved))
         if revising:
             yield from revise_ticks(self.store, self.id, plan.settled.fire)
         run = (yield from self._run_now(new.policy)) if change.run_now else None
@@ -332,18 +332,18 @@ class LockedJob:
                 raise refusals[0]
 
     def _amended(self, new: Definition) -> Queries[Amended]:
-        place, now = self.place, self.row.now
+        timing, now = self.timing, self.row.now
         if isinstance(new.when, Once):
             at = new.when.at
             assert at is not None
-            return Amended(Advance((), (), at, place.due if at == place.cursor else max(at, now), place.missed))
+            return Amended(Advance((), (), at, timing.due if at == timing.cursor else max(at, now), timing.missed))
         assert new.when is not None
         old = self.old.when if isinstance(self.old.when, Schedule) else None
-        if old and place.missed != 0 and (passed := place.passed(old)):
+        if old and timing.missed != 0 and (passed := timing.passed(old)):
             tick = rfc3339(passed)
             rows = yield from self.store.recorded(self.id, tick, tick, glance=True)
-            place = replace(place, backfilled=any(row.state != "skipped" for row in rows))
-        return amend(old, new.when, self.id, replace(place, paused=self.row.paused), now)
+            timing = replace(timing, backfilled=any(row.state != "skipped" for row in rows))
+        return amend(old, new.when, self.id, replace(timing, paused=self.row.paused), now)
 
     def _settle(self, plan: Amended, new: When | None) -> Queries[None]:
         """Turns ticks that were due under the old definition into runs and history, as a claim does."""
@@ -351,7 +351,7 @@ class LockedJob:
         ticks = TickPlan(self.row.now)
         ticks.take(self.id, plan.settled, new)
         cancels = isinstance(self.old.when, Schedule) and self.old.when.overlap == "cancel_other"
-        if cancels and plan.settled.runs and self.place.live:
+        if cancels and plan.settled.runs and self.timing.live:
             ticks.replaced.append((self.id, plan.settled.runs[0].at))
         yield from self.store.settle_ticks(self.id, ticks, dict(zip(plan.settled.fire, plan.ready, strict=True)))
 
@@ -368,12 +368,12 @@ class LockedJob:
             "request": new.request if self.row.name is not None else None,
             "scheduled_for": plan.settled.next,
             "next_run_at": plan.settled.due,
-            "runs": self.place.runs + len(plan.settled.fire) or None,
+            "runs": self.timing.runs + len(plan.settled.fire) or None,
             "runs_left": plan.left,
             "zone_data": zone_data,
         }
 
     def _unchanged(self, version: int, *, changed: bool, run: str | None = None) -> Edited:
-        cursor, due = self.place.cursor, rfc3339(self.place.due) if self.row.next_run_at else None
+        cursor, due = self.timing.cursor, rfc3339(self.timing.due) if self.row.next_run_at else None
         ticks = edits.next_ticks(self.old.when, cursor, self.row.runs_left)
         return Edited(self.id, version, changed, rfc3339(cursor), due, run=run, next_ticks=ticks)

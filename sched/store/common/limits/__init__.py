@@ -1,11 +1,7 @@
 """Changes limits, and stores the limits that workers announce. Every store uses this, and provides the statements.
 
-- A run's *key* in a limit is the value, such as a customer's id, by which the limit counts runs separately.
-- A *gate* is one of a run's limits, together with its key. If the runs of a job must not overlap, that job is a further
-  gate, which lets one run pass at a time.
-- A run's *gates* are a JSON text of its queue and each gate, in the column `limit_group`.
-- Held runs with equal gates form a *group*.
-- A *slot* is a limit's room for one run. A published or running run takes one in each of its limits.
+The column `limit_group` has a run's queue and its gates as JSON text. Variables named `gates` hold this text. If the
+runs of a job must not overlap, that job is a further gate, which lets one run pass at a time.
 """
 
 from rota.sched.base.errors import NotFound

@@ -136,7 +136,10 @@ def _unfinished_before(
 
 @transaction(reads=True)
 def keeps_others_out(store: Store, run: RunKey, *, has_gates: bool = False) -> Queries[bool]:
-    """Whether a run can make others wait: its replacement, or through `overlap` or a limit on running runs. `has_gates`: the caller knows that it can."""
+    """Whether a run can make others wait: its replacement, or through `overlap` or a limit on running runs.
+
+    has_gates: the caller knows that it can.
+    """
     if has_gates or (yield from store.replacements([run.job_id])):
         return True
     rows = yield from store.rows("run", Filter(job=run.job_id, tick=run.scheduled_for))

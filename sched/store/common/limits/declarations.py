@@ -1,8 +1,8 @@
 """Stores the limits that workers declare for their handlers, and updates the limits in force to match.
 
-Workers *announce* their handlers to the store. During a deploy, two versions of an app can declare different limits for
-one handler. So the store keeps a *declaration* for each version, which is outdated once none of its workers is live.
-`rota.sched.model.limits.declarations` has the rules.
+During a deploy, two versions of an app can declare different limits for one handler. So the store keeps the declared
+limits of each version, which are outdated once none of its workers is live. `rota.sched.model.limits.declarations` has
+the rules.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -24,7 +24,7 @@ def announce_handlers(
     write: Callable[[list[HandlerRow]], Queries[None]],
     queues: Sequence[str] = (),
 ) -> Queries[None]:
-    """Records that the workers `nodes` declare these handlers, and updates the limits to match.
+    """Records that the workers in `nodes` declare these handlers, and updates the limits to match.
 
     `write` stores the handlers. Raises Refused if a worker that serves `queues` would mix up its jobs with another app's.
     """

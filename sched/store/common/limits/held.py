@@ -1,4 +1,4 @@
-"""Pauses and updates *held* runs, which wait for a limit.
+"""Pauses and updates held runs.
 
 Every store uses this, and provides the statements. Here, a tick also stands for its run. When a one-off
 job is due, a scheduler replaces its row in `job` by a run.

@@ -1,14 +1,14 @@
 """Finds the held runs that start next, at a cost that does not depend on the number of keys, tenants or limits.
 
-The groups of held runs take turns, and one call of `look` (a *look*) decides whose turn it is.
+The limit groups of held runs start round-robin. Each call of `look` decides which groups go next.
 
-The index of held runs is sorted by gates. So the groups with the same queue and the same first limit are neighbours,
-and form a *section*. For this purpose all tenants' limits count as one limit, and so do all the gates that keep the
-runs of a job from overlapping. `look` finds the sections, and skips those whose queue or limit has no room. All
-sections of one limit form its *line*. If queues have weights, each section is a line of its own.
+The index of held runs is sorted by limit group. So the groups with the same queue and the same first limit are
+neighbours, and form a `_Section`. For this purpose all tenants' limits count as one limit, and so do all the gates that
+keep the runs of a job from overlapping. `look` finds the sections, and skips those whose queue or limit has no room.
+All sections of one limit wait in one line (`LineName`). If queues have weights, each section has a line of its own.
 
-If a line is long, `look` reads only a *window* of it: the groups after the one that last had its turn. That position
-(*place*) is stored in the limit's state, so that all schedulers share it.
+If a line is long, `look` reads only a `Window` of it: the groups after the one that last started a run. The limit's
+state stores that place in the line, so that all schedulers share it.
 
 If few groups of a window can start, for example because their keys are paused, the next call reads the next window, and
 so scans the line. Meanwhile, free room goes to the groups in which a run was recently held or started. So a healthy key
@@ -47,7 +47,7 @@ BUSY_SCAN_PAUSE = 0.25
 CLOSED_SCAN_PAUSE = 0.25
 """The pause before the next window, if all groups of a window are outside their opening hours."""
 _CHUNK = 20
-"""The number of groups that a look reads at once while it finds the sections."""
+"""The number of groups that `look` reads at once while it finds the sections."""
 _RECENT = 50
 """A scheduler remembers this many groups with newly held runs, and as many with newly started runs.
 
@@ -69,7 +69,7 @@ class Bookmarks:
     any_held: bool = False
     """Whether the last look found held runs."""
     scans: dict[LineName, tuple[str, str]] = field(default_factory=dict)
-    """For each long line: the place of its latest turn, and the place that the scan has reached since then."""
+    """For each long line: the stored place in the rotation, and the place that the scan has reached since then."""
     sizes: dict[LineName, int] = field(default_factory=dict)
     """The size of the next window of each long line.
 
@@ -222,7 +222,7 @@ def look(  # noqa: PLR0913 - each is an input of the decision
 
     windows = [Window(name, among(part.gates), among(part.spare), marks.enough) for name, part in long.items()]
     whole = [*waiting, *among(short)]
-    turns = plan(
+    admission = plan(
         limits,
         slots,
         whole,
@@ -233,12 +233,12 @@ def look(  # noqa: PLR0913 - each is an input of the decision
         chance=marks.chance,
         starts=marks.starts,
     )
-    if dry and (turns.take or not most):
-        return turns
-    marks.urgent, marks.starts = after, dict([*(turns.starts or {}).items()][-_COUNTED:])
+    if dry and (admission.take or not most):
+        return admission
+    marks.urgent, marks.starts = after, dict([*(admission.starts or {}).items()][-_COUNTED:])
     if any(after.values()):
-        turns = _by(turns, marks.scan_pause)
-    return _move_on(marks, long, limits, _by(turns, marks.openings.wait(now)) if long else turns, closed)
+        admission = _by(admission, marks.scan_pause)
+    return _move_on(marks, long, limits, _by(admission, marks.openings.wait(now)) if long else admission, closed)
 
 
 def _read_lines(
@@ -248,9 +248,9 @@ def _read_lines(
     short: list[str] = []
     long: dict[LineName, _Part] = {}
     for name, line in lines.items():
-        turn = _latest_in_rotation(limits, {}, name)
+        stored = _latest_in_rotation(limits, {}, name)
         since, place = marks.scans.get(name, ("", ""))
-        place = place if since == turn else turn
+        place = place if since == stored else stored
         size = marks.sizes.get(name, marks.window)
         found = yield from _after(store, line, place, size + 1)
         if len(found) <= min(size, marks.window):
@@ -307,7 +307,7 @@ def _slots(  # noqa: PLR0913 - a part of a look
     *,
     dry: bool,
 ) -> Queries[list[Slot]]:
-    """The *slots* in use: each published or running run takes one in each of its limits.
+    """The slots in use.
 
     If a queue has no workers, and other queues wait for its slots, this first takes back the queue's published runs,
     which frees their slots.
@@ -338,26 +338,33 @@ def _move_on(
     marks: Bookmarks,
     long: Mapping[LineName, _Part],
     limits: Mapping[str, StoredLimit],
-    turns: Admission,
+    admission: Admission,
     closed: set[str],
 ) -> Admission:
     """Records where the scan of each long line continues. Shortens the wait while a line has room and unread keys."""
-    taken = [group.limit_group for group in turns.take]
-    soonest = turns.soonest
+    taken = [group.limit_group for group in admission.take]
+    soonest = admission.soonest
     for name, part in long.items():
         end = place_of(part.gates[-1])
-        marks.scans[name] = _latest_in_rotation(limits, turns.states, name), turns.stops.get(name, end) or part.place
+        marks.scans[name] = (
+            _latest_in_rotation(limits, admission.states, name),
+            admission.stops.get(name, end) or part.place,
+        )
         served = len(set(part.gates).intersection(taken))
-        size = marks.enough + 2 * served if name in turns.stops else max(marks.window, 2 * served)
+        size = marks.enough + 2 * served if name in admission.stops else max(marks.window, 2 * served)
         marks.sizes[name] = min(size, WIDER * marks.window)
-        if name not in turns.stops and (served or end > part.place):  # the scan rests after a round with no start
+        if name not in admission.stops and (served or end > part.place):  # the scan rests after a round with no start
             pause = max(marks.scan_pause, CLOSED_SCAN_PAUSE * closed.issuperset(part.gates))
             soonest = min(soonest, 0.0 if served >= marks.enough else pause)
     if long:
         marks.started = _latest(marks.started, taken)
-    return _by(turns, soonest)
+    return _by(admission, soonest)
 
 
-def _by(turns: Admission, soonest: float) -> Admission:
+def _by(admission: Admission, soonest: float) -> Admission:
     """Plans the next look in these seconds at the latest."""
-    return turns._replace(wait=min(turns.wait, soonest), soonest=soonest) if soonest < turns.soonest else turns
+    return (
+        admission._replace(wait=min(admission.wait, soonest), soonest=soonest)
+        if soonest < admission.soonest
+        else admission
+    )

@@ -1,6 +1,6 @@
 """Stores the pauses of limits, of queues and of single keys, and the outcomes that workers report for circuit breakers.
 
-A *key* is a value such as a customer id. A key that has failed or is paused has a row of its own among the limits.
+A limit key that has failed or is paused has a row of its own among the limits.
 `rota.sched.model.limits.circuit` has the rules.
 """
 
@@ -71,7 +71,7 @@ def change_circuit(store: Store, change: PauseLimit | ReportOutcomes) -> Queries
 
 
 def _prune(store: Store, limit: StoredLimit, now: datetime) -> Queries[dict[str, StoredLimit]]:
-    """The rows to write in order to delete a limit's *idle* keys, whose last pause and failure are too old to matter.
+    """The rows to write in order to delete a limit's keys whose last pause and failure are too old to matter.
 
     An empty `StoredLimit` deletes its row. The result also stores the time of this cleanup in the limit's state, under
     SWEPT. Schedulers read the rows of a limit's keys only if that entry exists.

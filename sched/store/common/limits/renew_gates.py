@@ -1,9 +1,9 @@
-"""Applies a change of limits to the runs that wait for a worker, or for room in their limits (*held* runs).
+"""Applies a change of limits to held runs, and to runs that wait for a worker.
 
 A claim stores the gates of each new run. A change that adds or removes a limit, or changes the argument that gives its
-key, makes these gates out of date. The change itself renews the gates of the first PORTION runs, and requests a *pass*
-in the store. In that pass, schedulers renew the gates of all held runs, one batch in each transaction. The pass begins
-after the change is committed, so it also finds the runs of claims that raced with the change.
+key, makes these gates out of date. The change itself renews the gates of the first PORTION runs, and stores a request
+for a pass over all held runs. Schedulers then renew their gates, one batch in each transaction. The pass begins after
+the change is committed, so it also finds the runs of claims that raced with the change.
 """
 
 from collections.abc import Mapping, Sequence

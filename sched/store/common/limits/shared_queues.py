@@ -1,7 +1,7 @@
 """The weights of queues that share a limit, and whether they have workers.
 
 `next_starts.look` divides the free slots among queues by weight, and takes slots back from queues without workers. The
-weights and the numbers of consumers come from the *figures*: the statistics that nodes report with their heartbeats.
+weights and the numbers of consumers come from the figures that nodes report with their heartbeats.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -50,7 +50,7 @@ class SharedQueues:
     ) -> list[Slot]:
         """The slots that queues without workers occupy, in limits that runs of other queues wait for.
 
-        `held` has the column `limit_group` (queue, limits and keys, as JSON text) of the runs that wait for a slot.
+        `held` has the limit groups of the held runs.
         """
         wanted = {
             name

@@ -46,10 +46,10 @@ def top_down(edges: Iterable[tuple[str, str]]) -> list[str]:
         return list(dict.fromkeys(job for pair in pairs for job in pair))
 
 
-def reached(start: Iterable[str], steps: Iterable[tuple[str, str]]) -> list[str]:
-    """The jobs in `start`, and all jobs that the (from, to) pairs in `steps` lead to, in breadth-first order."""
+def reached(start: Iterable[str], pairs: Iterable[tuple[str, str]]) -> list[str]:
+    """The jobs in `start`, and all jobs that the (from, to) `pairs` lead to, in breadth-first order."""
     following, found = defaultdict(list), list(dict.fromkeys(start))
-    for here, there in steps:
+    for here, there in pairs:
         following[here].append(there)
     seen = set(found)
     for job in found:
@@ -77,7 +77,7 @@ def abandoned(store: Store, waiters: Collection[str], edges: Sequence[Edge]) -> 
 def parts_of(store: Store, batch: str, most: int = MOST_REPLACED) -> Queries[list[str]]:
     """The members and children at all depths that exist only for a job, and have not ended.
 
-    A cancel, a pause and a replacement reach these *parts*. Raises Refused if there are more than `most`.
+    A cancel, a pause and a replacement reach these jobs, too. Raises Refused if there are more than `most`.
     """
     parts, level, calls = {batch}, [batch], dict[str, str]()
     while level:
