@@ -1,7 +1,7 @@
 """Detects dead connections, so that no wait on the network lasts forever.
 
-A proxy, a NAT or a failover can lose a connection without closing it. TCP keepalives may still succeed, but no answer
-ever comes. This module calls such a connection *silent*.
+A proxy, a NAT or a failover can lose a connection without closing it. TCP keepalives may still succeed, but the
+connection stays silent: no answer ever comes.
 
 A timeout cannot distinguish a silent connection from a long statement, but the server can. So each connection has a
 `Watch`, which records how long it has waited. Bytes that move, or that wait unread in its socket, restart that time.

@@ -1,8 +1,8 @@
 """Encrypts secret arguments with the keys in ROTA_SECRET_KEYS (docs/guides/secrets.md).
 
-A *seal* takes the place of a secret in JSON: `{"rota:secret": "KEY_ID.CIPHERTEXT"}`. The cipher is AES-SIV, so one key
-always gives the same seal for the same secret. Stores and schedulers can therefore compare arguments without a key, and
-nobody can test a guess without one.
+In JSON, a seal has the form `{"rota:secret": "KEY_ID.CIPHERTEXT"}`. The cipher is AES-SIV, so one key always gives the
+same seal for the same secret. Stores and schedulers can therefore compare arguments without a key, and nobody can test
+a guess without one.
 
 A secret is text here. Bytes that are not UTF-8 stand in it as Python's `surrogateescape` writes them.
 """

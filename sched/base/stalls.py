@@ -1,6 +1,6 @@
 """Tracks repeated failures, so that a scheduler or worker can report why it makes no progress.
 
-A *stall* is a series of failures of the same operation that has lasted for at least AFTER seconds.
+An operation counts as stalled once it has kept failing for at least AFTER seconds.
 """
 
 import time

@@ -1,6 +1,7 @@
-"""The only English that Rota's core reads back. Earlier releases have stored these words, so they are a format: do not reword them.
+"""The stored English phrases that Rota's core parses.
 
-All other code decides by kinds and codes, so its reasons and remedies may change freely.
+Earlier releases have stored these words, so they are a format: do not reword them. All other code decides by kinds and
+codes, so its reasons and remedies may change freely.
 """
 
 from typing import NamedTuple

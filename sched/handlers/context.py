@@ -244,7 +244,7 @@ class Context(Protocol):
         return_exceptions: bool = False,
         **options: Unpack[Options],
     ) -> Any:
-        """Submits a job, its *child*, exactly once, and returns its result. Meanwhile the run sleeps, as with `sleep`.
+        """Submits a child exactly once, and returns its result. Meanwhile the run sleeps, as with `sleep`.
 
         Args:
             name: the name of this call among the steps of the run.

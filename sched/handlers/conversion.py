@@ -176,7 +176,7 @@ class Converter:
     def check(self, given: Any, dumped: Any, path: str, reader: str = "the handler") -> None:
         """Raises UsageError if `reader` could not load `dumped`, or would load another value than the given one.
 
-        For example, the members of a union can have the same JSON.
+        For example, the alternatives of a union can have the same JSON.
         """
         loaded = self._validated(loads(json.dumps(dumped)), path)
         if not (same(given, loaded) or self._spells(given, dumped, loaded)):

@@ -14,7 +14,7 @@ type Change = Callable[[Any, str], Any]
 def at_secrets(schema: Mapping[str, Any], value: Any, change: Change, path: str = "") -> Any:
     """Returns a copy of a value with `change(secret, path)` for each text, seal or secret object in a secret place.
 
-    A place in a union is secret if one member says so. The SQL function `rota.submit` repeats this rule.
+    A place in a union is secret if one alternative says so. The SQL function `rota.submit` repeats this rule.
     """
     schema = linked(schema)
     return _changed([schema], value, change, path) if schema.has_secrets else value

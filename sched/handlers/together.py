@@ -1,6 +1,6 @@
 """Handlers that take many jobs in one call (docs/guides/together.md). Pure.
 
-The first parameter of such a handler is a list, and each job has one *item* of it under that parameter's name.
+The first parameter of such a handler is a list. Each job's argument of that name is one item of the list.
 """
 
 import inspect
@@ -110,7 +110,7 @@ class Items:
 
 
 def _inner(hint: Any) -> Any:
-    """The annotation of the members of a list. None if `hint` is no list."""
+    """The annotation of the items of a list. None if `hint` is no list."""
     if hint in {Any, Unknown} if isinstance(hint, abc.Hashable) else False:
         return hint
     is_list = (get_origin(hint) or hint) in {list, abc.Sequence, abc.Collection, abc.Iterable}

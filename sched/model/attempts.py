@@ -1,8 +1,7 @@
 """The values that schedulers, workers and the store exchange about a run, from its dispatch to its result. Pure.
 
-A *dispatch number* identifies the one valid message of a run, and changes when a scheduler publishes the run again. To
-*begin* a run is to ask the store to start its next attempt. The store then returns a *fence*, a number that identifies
-the attempt, and rejects later writes that carry another fence.
+A worker begins a run by asking the store to start its next attempt. The store returns the fence of that attempt, and
+rejects later writes that carry another fence.
 """
 
 import json
@@ -165,11 +164,11 @@ class End(NamedTuple):
     release: another worker can start the run at once. The attempt does not count.
     checkpoint: the attempt continues. `result` is a checkpoint for later attempts, also after a redrive.
     progress: the attempt continues. `result` is a progress report for people.
-    undo_loss: undoes a loss. A scheduler has counted this attempt's worker as lost, but the worker had only lost its connection. The
+    undo_loss: a scheduler has counted this attempt's worker as lost, but the worker had only lost its connection. The
         store subtracts that loss, so that it does not help to mark the run as one that crashes workers.
-    step: the attempt continues. The step named `reason` has this `result`, `number`, `outcome_number` and `after_outcome`, and took
-        `seconds`. The store resets the run's count of attempts. With `redispatch`, it also restarts the run's time
-        limit for retries (`retry_for`). It rejects a step that it already has.
+    step: the attempt continues. The step named `reason` has this `result`, `number`, `outcome_number` and
+        `after_outcome`, and took `seconds`. The store resets the run's count of attempts. With `redispatch`, it also
+        restarts the run's time limit for retries (`retry_for`). It rejects a step that it already has.
 
     The other fields:
 

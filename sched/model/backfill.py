@@ -1,9 +1,9 @@
 """Finds the ticks that a schedule has missed, and builds the runs that make up for them. Pure.
 
-A tick counts as missed only if the store has evidence: a run of the tick that ended without success, or a *skipped
-series* (one row of history for consecutive skipped ticks) that includes it. This is safe although history gets deleted:
-a later success of the tick is newer than the evidence, so history keeps the success at least as long. A tick without
-any row is *unknown*, because it may have run.
+A tick counts as missed only if the store has evidence: a run of the tick that ended without success, or a row of
+history for consecutive skipped ticks that include it. This is safe although history gets deleted: a later success of
+the tick is newer than the evidence, so history keeps the success at least as long. A tick without any row may have run,
+so it counts as unknown.
 """
 
 from bisect import bisect_right
@@ -35,9 +35,9 @@ MOST_TICKS = 100_000
 GIVE_WAY = 0.001
 """To let a regular tick go first, the store postpones a backfill by this many seconds times its number of held runs.
 
-Runs that wait for a limit or for `overlap` (held runs) start in the order of their due times. So when a regular tick is
-held, the store moves the due times of the backfilled runs behind it. A larger backfill moves further, and so has to
-move less often. If a postponed run may start before its new due time, its due time becomes the present.
+Held runs start in the order of their due times. So when a regular tick is held, the store moves the due times of the
+backfilled runs behind it. A larger backfill moves further, and so has to move less often. If a postponed run may start
+before its new due time, its due time becomes the present.
 """
 UNKNOWN = "unknown"
 _NO_RECORD = "history has no record of it, or lacks a later day, so it may have run"

@@ -1,7 +1,8 @@
-"""Jobs that a handler calls with `ctx.call` and `ctx.call_all`: its *children* (docs/guides/children.md). Pure.
+"""The children that a handler submits with `ctx.call` and `ctx.call_all` (docs/guides/children.md). Pure.
 
-A *call* is a wait of the *parent*. It has an id of its own, which stands as the waiter on an edge to each child
-(`needs.py`). So schedulers record the children's ends as they do for a batch. The wait is over once no edge is open.
+Each `ctx.call` or `ctx.call_all` is one wait of the parent, with an id of its own. That id is the `waiter` of an `Edge`
+to each child (`needs.py`). So schedulers record the children's ends as they do for a batch. The wait is over once every
+edge has an outcome.
 """
 
 import json

@@ -15,9 +15,9 @@ from rota.sched.model.filters import Selection, one_line
 from rota.sched.model.refusals import WORDS
 lazy from rota.sched.model.access import Sender
 
-# The *cause* of a death is its reason without hosts, addresses, paths and ids, so that similar deaths form one group.
-# The patterns mean the same in Python and in Postgres, which builds its SQL from them (`postgres/causes.py`). So they have no
-# classes that depend on a locale, no lookarounds, and no alternatives that could end in different places.
+# These patterns remove hosts, addresses, paths and ids from a reason (`cause_of`), so that similar deaths form one
+# group. They mean the same in Python and in Postgres, which builds its SQL from them (`postgres/causes.py`). So they
+# have no classes that depend on a locale, no lookarounds, and no alternatives that could end in different places.
 
 READ, KEPT = 1_000, 200
 """A cause is derived from the first READ characters of the reason, and has at most KEPT characters."""

@@ -1,8 +1,8 @@
 """Decides which runs are late. Pure.
 
-A job with a deadline has a *watch*, which says when to check it next. The check compares the job's ticks with what has become of
-them, so no claim, end or cancel of a run has to know about deadlines. The watch of a schedule moves on from tick to tick. A
-triggered or backfilled run has a watch of its own, and counts from its creation.
+The `Watch` of a job with a deadline says when to check the job next. The check compares the job's ticks with what has
+become of them, so no claim, end or cancel of a run has to know about deadlines. The watch of a schedule moves on from
+tick to tick. A triggered or backfilled run has a watch of its own, and counts from its creation.
 
 A tick is late only if the store has evidence. If its history is gone, it may have succeeded.
 """

@@ -130,7 +130,7 @@ def undone_by_deploy(name: object, policy: object, *, cancel: bool) -> str | Non
 
 
 def calendar_undone_by_deploy(name: str, figures: Iterable[Mapping[str, Any]]) -> str | None:
-    """The warning for a user who changes a calendar that a live worker declares. `figures` are those of the live nodes."""
+    """The warning about a change of a calendar that a live worker declares. `figures` are those of the live nodes."""
     apps = [app for each in figures for app, hashes in each.get(DECLARES, {}).items() if CALENDAR + name in hashes]
     if not apps:
         return None

@@ -68,7 +68,8 @@ def without_rules(limits: Mapping[str, StoredLimit], tenant: str) -> dict[str, S
 def without_rotation(limit: StoredLimit, tenant: str, now: datetime) -> StoredLimit:
     """Drops a limit's notes of the keys that it has served last, which may be the tenant or one of its arguments.
 
-    The keys then start a new round of turns (`LineName`). Other keys keep the starts that their rates have planned (`Gauge`).
+    The round-robin of the keys then starts again (`LineName`). Other keys keep the starts that their rates have planned
+    (`Gauge`).
     """
     state: dict[str, Any] = {n: each for n, each in limit.state.items() if not n.startswith(("turn", "place"))}
     planned, own = state.pop("next", {}).items(), f"={stored_key(tenant)}"

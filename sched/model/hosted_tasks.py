@@ -1,7 +1,7 @@
-"""Hosted tasks: the jobs that the worker of another framework runs, and their names, ids and arguments for display. Pure.
+"""The names, ids and arguments to display for jobs that the worker of another framework runs. Pure.
 
-Such a job has an extra argument, the *envelope*, whose form only its adapter knows. Screens never show the envelope,
-because it may contain hidden arguments and those of the next steps.
+Such a job has an extra argument (`envelope` in `base/adapters.py`), whose form only its adapter knows. Screens never
+show that argument, because it may contain hidden arguments and those of the tasks that follow.
 """
 
 import hashlib

@@ -201,11 +201,11 @@ class NewJob(NamedTuple):
     submitter: the AMQP user who sent the job, or "" if the message does not say. None for jobs from Python, the command line and
         handlers.
     returns: the type of the job's results, for the reference that the submit returns. It is not stored.
-    needs: the jobs that this job waits for, its *members*: new jobs, and texts that name stored jobs. `submit_jobs`
-        stores the members, but a store's `submit` does not.
+    needs: the members of this job's batch: new jobs, and texts that name stored jobs. `submit_jobs` stores the members,
+        but a store's `submit` does not.
     joins: the id of another job. Each job that waits for that job also waits for this one (`ctx.add_members`).
-    order_key, release_on_dead: as for `Client.submit`. Jobs with the same order key form a *line*, and run one at a
-        time. `submit_jobs` puts the job in its line.
+    order_key, release_on_dead: as for `Client.submit`. `submit_jobs` puts the job in line behind the other jobs of its
+        order key.
     continues: a running job. This job goes right behind it in the line (`rota.sched.model.order.Continuing`).
     signal, max_delay: as for `Client.submit`. The signal's key is empty unless the submit has given one.
     repeats: a job with this key stems from the same request, as from the same row of a file. So the submit returns that

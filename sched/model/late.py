@@ -1,6 +1,6 @@
-"""Builds the *alert* of a late run: the job that calls the user's `on_late` handler. Pure.
+"""Builds the job that calls the user's `on_late` handler for a late run. Pure.
 
-What holds the late run must not hold its alert. So the alert is urgent, and has no tenant, order key or deadline.
+The cause that delays the run must not delay this job, too. So it is urgent, and has no tenant, order key or deadline.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Defines the metrics that nodes (schedulers and workers) report, and aggregates them. Pure."""
+"""Defines the metrics that nodes report, and aggregates them. Pure."""
 
 import math
 from bisect import bisect_left
@@ -20,7 +20,7 @@ run: the duration of the handler.
 """
 
 Refusal = Literal["claim", "begin", "finish", "retry", "transaction", "heartbeat"]
-"""The writes that the store can reject, because the node was declared dead or another attempt has taken over the run."""
+"""The writes that the store rejects if the node was declared dead, or if another attempt has taken over the run."""
 
 COUNTERS: dict[str, tuple[str, ...]] = {
     "ended": (*OUTCOMES, "retry", "snooze", "release"),

@@ -1,7 +1,7 @@
 """Looks up handlers and queues by name, and explains names that are unknown or ambiguous. Pure.
 
-Workers *announce* their handlers: they write them to the store. A handler's full name is `APP.HANDLER`. The short name
-is enough as long as only one app has it.
+Workers write the names of their handlers to the store. A handler's full name is `APP.HANDLER`. The short name is enough
+as long as only one app has it.
 """
 
 from collections import Counter, defaultdict

@@ -1,8 +1,8 @@
 """Jobs that wait for other jobs. Pure.
 
-A *waiter* is an ordinary job that has `Policy.needs`, and no due time yet (`waits.py`). The jobs that it waits for are its
-*members*, and one row, an *edge*, ties it to each of them. An edge is *open* until a scheduler has recorded the
-member's outcome on it. There is no counter: the waiter becomes due when it has no open edge.
+A job that waits is an ordinary job that has `Policy.needs`, and no due time yet (`waits.py`). The store has one `Edge`
+from this `waiter` to each member of its batch. An edge stays open until a scheduler has recorded the member's outcome
+on it. There is no counter: the waiter becomes due when it has no open edge.
 """
 
 from collections import deque

@@ -1,11 +1,11 @@
-"""Builds the *clean-up* of a cancelled run: the job that calls the user's `on_cancel` handler. Pure.
+"""Builds the job that calls the user's `on_cancel` handler to clean up after a cancelled run. Pure.
 
 A store adds the job in the transaction that ends the run. The function `rota.react_to_cancel` of the Postgres store
 repeats these rules in SQL, and `conformance/on_cancel.py` compares the stores.
 
 The job is due at once. It has no results of steps, because these can exceed the limit of arguments. Its worker waits
-for the run's children, and then reads the steps (`workers/execution/clean_up.py`). The job does not `need` the children,
-because a cancel spares a child for which another job waits.
+for the run's children, and then reads the steps (`workers/execution/clean_up.py`). The job does not `need` the
+children, because a cancel spares a child for which another job waits.
 """
 
 import hashlib
@@ -55,7 +55,7 @@ class CancelledRun(ReportedRun):
 
 
 def clean_up_id(ended: Mapping[str, Any]) -> str:
-    """The id that the clean-up of a row of history has, if there is one. So no table has to link the two.
+    """The id that the clean-up of a row of history has, if there is one. So no table has to relate the two.
 
     The time of the end counts, because a backfill can repeat a cancelled tick.
     """

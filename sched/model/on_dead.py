@@ -86,11 +86,12 @@ def reaction(
 
 
 def jobs_for(run: Run, rows: Sequence[Announced], *, recovered: bool = False) -> list[NewJob]:
-    """Returns the jobs for the `on_dead` of a dead run's handler, and for that of its app, the *alert*.
+    """Returns the jobs for the `on_dead` of a dead run's handler, and for the `on_dead` of its app.
 
-    A run *follows* a death if it is an `on_dead` job, or was submitted by one, directly or through other jobs.
-    `run.reported_death` then names the dead run. To prevent endless loops, such a run calls no handler's `on_dead`. It
-    calls the alert, unless it descends from an alert. The alert never hears of a run of its own handler.
+    The run may itself be an `on_dead` job, or have been submitted by one, directly or through other jobs.
+    `run.reported_death` then names the run that died first. To prevent endless loops, such a run calls no handler's
+    `on_dead`. It calls the app's `on_dead`, unless it descends from a job of that. The app's `on_dead` is never called
+    for one of its own runs.
 
     recovered: the run that `run.reported_death` names has since succeeded, or its history is gone. This death is then
         reported as a new one.

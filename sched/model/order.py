@@ -1,12 +1,12 @@
 """Order keys: the jobs of one key run one at a time, in the order in which their submits have committed. Pure.
 
-The jobs of a key form a *line*, and each job has a *place* in it. A submit locks the line until it commits, so the
-places follow the order of the commits. Every new job waits for its turn (`waits.py`). It has no due time, so no scheduler
-claims it. A scheduler makes the first job of a line due, and that job keeps its place until it has ended. So claims,
-retries and limits need to know nothing about order.
+The jobs of a key wait in line, each with a `LineEntry`. A submit locks the line until it commits, so the positions
+follow the order of the commits. Every new job waits for its turn (`waits.py`). It has no due time, so no scheduler
+claims it. A scheduler makes the first job in line due, and that job stays first until it has ended. So claims, retries
+and limits need to know nothing about order.
 
-A submit, and the end of a job, each store a *note* in their own transaction. The note asks a scheduler to check the
-first job of the line. If a submit and an end race, the scheduler reads the later note after both have committed, and so
+A submit, and the end of a job, each ask a scheduler to check the first job in line. They store that request in their
+own transaction. If a submit and an end race, the scheduler reads the later request after both have committed, and so
 sees both. This is why the end of a job never has to wait for a submitter's lock.
 """
 
@@ -46,7 +46,7 @@ RETRY_SECONDS = 0.2
 
 
 class LineEntry(NamedTuple):
-    """The place of a job in its line.
+    """The position of a job among the jobs of its order key.
 
     release_on_dead: the job leaves the line if it dies.
     died: the job is dead, and blocks the line.
@@ -66,7 +66,7 @@ class First(NamedTuple):
     job_id: None if the line is empty.
     state: `behind` while the job still waits for its turn. It is `busy` once a scheduler has made it due, until
         its handler has ended.
-    died: its place has the mark `died`, and the job was neither cancelled nor replaced.
+    died: its entry has the mark `died`, and the job was neither cancelled nor replaced.
     """
 
     order_key: str

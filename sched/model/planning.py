@@ -1,9 +1,7 @@
 """Plans the ticks of schedules that are due: which of them become runs, and when each schedule is due next. Pure.
 
-A store locks the rows of due schedules, adds each to a `TickPlan`, and then applies the plan. A *zone mark* records the
-time zone rules with which a tick was computed, so that a scheduler notices when the rules change. A *backfilled* run
-makes up for a missed tick, at a user's request. A *held* run waits in the store, for a limit or for earlier runs of its
-job.
+A store locks the rows of due schedules, adds each to a `TickPlan`, and then applies the plan. With each next tick, the
+plan records the time zone rules that computed it (`zone_mark`), so that a scheduler notices when the rules change.
 """
 
 import json
@@ -112,15 +110,15 @@ class Due(NamedTuple):
 
 
 class Beside(NamedTuple):
-    """Marks a schedule that has live backfilled runs. Its regular runs take turns with them.
+    """Marks a schedule that has live backfilled runs. Its regular runs alternate with them.
 
-    A tick waits only for the backfilled run that *has the turn*: it is published, has begun, or was given the turn. A
-    tick that finds a regular run alive gives the turn to the first backfilled run. Otherwise a schedule whose runs
-    outlast its interval would never let one start.
+    A tick waits only for the backfilled run that goes next: one that is published, has begun, or was promoted. A tick
+    that finds a regular run alive promotes the first backfilled run. Otherwise a schedule whose runs outlast its
+    interval would never let one start.
 
     since: when the oldest of its regular live runs was claimed, or stopped being held. None if all of them are held, or
         there are none. For a sleeping run it is the tick, because the run's claim time is set to its wake-up time.
-    goes_next: one of the backfilled runs has the turn.
+    goes_next: one of the backfilled runs goes next.
     """
 
     since: datetime | None
@@ -181,9 +179,9 @@ class TickPlan:
     """The plan for a batch of due schedules. Depends only on the rows and on the store's time `now`.
 
     over: the schedules that have ended.
-    held: the schedules that are not claimed again until their regular runs, and the backfilled run that has the turn, have
-        ended.
-    yielding: the schedules whose first held backfilled run gets the turn.
+    held: the schedules that their overlap policy blocks. No scheduler claims them again until their regular runs, and
+        the backfilled run that goes next, have ended.
+    yielding: the schedules whose first held backfilled run is promoted.
     replaced: the jobs whose live runs have to be cancelled, each with the tick that replaces them.
     broken: the jobs whose schedule cannot be computed, each with the reason.
     """

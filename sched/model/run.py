@@ -1,15 +1,15 @@
-"""The rules that move a run from its claim to its end. Pure: each rule takes the run and the store's time, and returns the new run.
+"""The rules that move a run from its claim to its end. Pure.
 
-A store locks the row of a run, reads it as a `Run`, applies a rule, and writes the result. Times are RFC 3339 text in
-UTC, so comparing the texts compares the times. The Postgres store has the same rules in SQL, because it moves hundreds
-of runs in one statement. The conformance suite and its state machine check that all stores behave alike.
+Each rule takes the run and the store's time, and returns the new run. A store locks the row of a run, reads it as a
+`Run`, applies a rule, and writes the result. Times are RFC 3339 text in UTC, so comparing the texts compares the times.
+The Postgres store has the same rules in SQL, because it moves hundreds of runs in one statement. The conformance suite
+and its state machine check that all stores behave alike.
 
 A live run is `waiting` for a scheduler or a worker, `running`, `retrying` later, `held` until its limits have room, or
 `sleeping` in a wait of its handler.
 
-A scheduler *claims* a due job by making a run for its *tick*, the time for which it was scheduled. The run's message
-carries a *dispatch number*, and only the latest number can start the run. A worker then *begins* an attempt, and gets a
-*fence*: a number that its later writes have to carry. An `End` is a worker's report on an attempt.
+Only the message with the run's latest dispatch number can begin an attempt. The worker's later writes have to carry the
+fence of that attempt. An `End` is a worker's report on an attempt.
 """
 
 import json
@@ -81,7 +81,7 @@ class Run(NamedTuple):
     dispatch: the number in the run's one valid message. None if it has none.
     scheduler: the scheduler that assigned the dispatch number.
     ready_at: a scheduler publishes the run at this time, with a new dispatch number. None if no publish is planned.
-    waits_for: why the run has no message (`waits.py`). None if at most `ready_at` or `retry_at` holds it.
+    waits_for: why the run has no message (`waits.py`). None if at most `ready_at` or `retry_at` delays it.
     fence, owner: the number that identifies the current or last attempt, and the worker of that attempt.
     losses: the number of workers that were lost while they executed the run.
     lineage: an entry for each redrive of the run.
@@ -174,8 +174,9 @@ class Run(NamedTuple):
     def sleeping_until(self, at: str | None) -> Run:
         """Puts a run that has no message to sleep until `at`, and resets its attempts. With None, it has no timeout.
 
-        A sleeping run does not count against its limits, so `limits` is cleared. It stays only if it has an entry with
-        the prefix JOB, which records that the run must not overlap other runs of its job, or of a job that it replaced.
+        A sleeping run does not count against its limits, so `limit_group` is cleared. It stays only if it has a gate
+        with the prefix JOB, which records that the run must not overlap other runs of its job, or of a job that it
+        replaced.
         """
         limits = self.limit_group if f'["{JOB}' in (self.limit_group or "") else None
         run = self._replace(state="sleeping", waits_for="time" if at else "signal", retry_at=at, ready_at=at)

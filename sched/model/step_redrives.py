@@ -1,4 +1,4 @@
-"""Says which rows a redrive from a step deletes, which rows stand for work, and what has passed a call (`steps.py`). Pure."""
+"""Decides which stored steps a redrive from a step deletes, and whether that discards finished work. Pure."""
 
 import json
 import math
@@ -62,7 +62,7 @@ def _first_outcome(steps: Collection[Step], name: str) -> Step | None:
 
 
 def _latest_number(step: Step) -> int:
-    """A step's number. A cancel takes no turn of its own, so for that, it is the latest number of any row at the time."""
+    """A step's number. A cancel has no outcome number of its own, so it gets the latest number that any row had."""
     return max(step.number, json.loads(str(step.result)).get("after", [0])[0] if step.is_cancelled else 0)
 
 

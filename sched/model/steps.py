@@ -1,12 +1,12 @@
 """Steps, sleeps and signals: their values, limits and rules (docs/guides/steps.md). Pure.
 
-A step is a named, stored result of a part of a handler. A wait is a step that ends with a signal or a timeout. A sleep
-is a wait without signals.
+The store keeps a wait as a step that ends with a signal or a timeout, and a sleep as a wait without signals.
 
 A row whose name begins with a space is not a result or a wait. Users cannot give such a name. It is one of these:
 
-- A *call* of a step that has no result (`call_name`). It has the step's checkpoint, and its latest error. Once the
-  handler has acted on that error, or on the call's cancellation, the row has ended, and is the outcome of the call.
+- One call of a step's function that has no result (`call_name`). It has the step's checkpoint, and its latest error.
+  Once the handler has acted on that error, or on the call's cancellation, the row has ended, and is the outcome of the
+  call.
 - The timers of asyncio that have rung after one outcome (`timer_name`).
 - A note with the deadline of such a timer, or an answer of `ctx.patched`. It is named like a timer, but has not ended.
 - The notes CHECKPOINTED and BY_NAME, which say what a resume may leave out.
@@ -58,7 +58,8 @@ class Step(NamedTuple):
     waits_for: `signal` for a wait without a timeout, which has no `until`. Otherwise None.
     signal_name: the signal that has ended the wait. Its value is the result.
     outcome_number: its place in the order in which the handler gets the outcomes. None in a row of version 0.5.
-    after_outcome: the highest turn that the handler had got when the step began. Later outcomes cannot have affected it.
+    after_outcome: the highest outcome number that the handler had got when the step began. Later outcomes cannot have
+        affected the step.
     call_of: in the row of a call, the name of its step.
     error, attempts: the latest error of a call, as masked text, and how often the function has failed. A stored error
         has its data in `result`. A call that has ended without an error was cancelled.
@@ -126,7 +127,7 @@ class Step(NamedTuple):
 
     @property
     def seen_at(self) -> int:
-        """Its turn, or its number if it has none."""
+        """Its outcome number, or its `number` if it has none."""
         return self.number if self.outcome_number is None else self.outcome_number
 
 
@@ -151,7 +152,7 @@ def timer_name(number: int) -> str:
 
 
 def in_turns(steps: Iterable[Step]) -> list[Step]:
-    """The outcomes that a resume returns, in their order. A row without a turn follows those that ended before it."""
+    """The outcomes that a resume returns, in order. A row without an outcome number follows all that ended earlier."""
     latest, places = 0, []
     outcomes = [step for step in steps if step.ended_at and (step.error or step.call_of is None)]
     for n, step in enumerate(sorted(outcomes, key=attrgetter("ended_at", "number"))):
@@ -167,7 +168,7 @@ class Wait(NamedTuple):
 
     seconds: the timeout. None if there is none.
     renews: the end of the wait restarts the run's time limit for retries (`retry_for`).
-    turn, after_outcome: as in `Step`.
+    outcome_number, after_outcome: as in `Step`.
     over: the worker itself has waited for the whole timeout. That matters in a sandbox, whose clock stands still.
     """
 
@@ -270,7 +271,7 @@ def signalled(verdict: Verdict, job_id: str, tick: str | None, signal: NewSignal
 
 
 def deal(waits: Iterable[tuple[Sequence[str], str | None]], signals: Sequence[tuple[str, str]]) -> list[int | None]:
-    """Lets each wait in turn take the oldest signal that is left for it. Returns the index of each wait's signal.
+    """Gives each wait the oldest signal that earlier waits have left. Returns the index of each wait's signal.
 
     waits: the signal names and the timeout of each open wait, in the order in which they have begun.
     signals: the name and the time of each unread signal, oldest first.

@@ -1,10 +1,11 @@
 """The stream of a run: its entries, its limits, and the rules for a try that runs again (docs/guides/streams.md). Pure.
 
-A stream is a log, in which the worker gives each entry the next position. A value belongs to the step that has emitted it,
-or else to the handler. When its source runs again, the worker appends a *reset*, and the store deletes the values that it names.
+A stream is a log, in which the worker gives each entry the next position. A value belongs to the step that has emitted
+it, or else to the handler. When its source runs again, the worker appends an entry that tells the store which values to
+delete.
 
-Two kinds of *marks* say which values are final. A worker stores a mark before the commit that it describes. So a mark counts only
-if the next try finds that commit, and the two need not be atomic:
+Two more kinds of entries mark values as final. A worker stores such an entry before the commit that it describes. So
+the entry counts only if the next try finds that commit, and the two need not be atomic:
 
 - `checkpoint` has the digest of a checkpoint. The source's values before it stay if the next try begins with that checkpoint.
 - `calls` has the names of steps or waits. The handler's values before it stay if the run has stored one of those calls.

@@ -1,7 +1,7 @@
-"""The rules for *urgent* jobs, whose priority is above 0 (docs/decisions/0043-workers-ask-for-earlier-runs.md). Pure.
+"""The rules for jobs whose priority is above 0 (docs/decisions/0043-workers-ask-for-earlier-runs.md). Pure.
 
-An *urgent lane* has the urgent jobs of one queue and one priority. Its queue's cap does not hold it back. It has a small
-cap of its own instead, so that a flood of urgent jobs neither fills the broker nor stands in front of other jobs there.
+The cap of a queue does not apply to these urgent jobs. Instead, each priority has a small cap of its own in each queue,
+so that a flood of urgent jobs neither fills the broker nor stands in front of other jobs there.
 """
 
 import json

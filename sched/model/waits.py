@@ -1,7 +1,7 @@
 """Says what a job or a live run waits for. Pure.
 
-The stores keep that in the column `waits_for` of `job` and `run`. It is null if only the row's time holds it, or nothing.
-`explain` and the screens ask the function `waits_for`, which also tells these two cases apart.
+The stores keep that in the column `waits_for` of `job` and `run`. It is null if the row waits only for its time, or for
+nothing. `explain` and the screens call the function `waits_for`, which also tells these two cases apart.
 """
 
 from collections.abc import Mapping

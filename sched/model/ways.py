@@ -1,9 +1,9 @@
-"""The ways in which a run can start, such as a claim, a retry or a redrive, and the rules that each way may skip. Pure.
+"""The ways in which a run can start, such as a claim, a retry or a redrive, and the rules that each may skip. Pure.
 
-A *rule* is something that can keep a run from starting, such as a pause or a limit. It applies to every way, unless the
-way lists it in `skips`. When a worker asks to start runs, the store's `begin` uses the table WAYS to decide which of
-them it has to check against the rules again. `tests/store/limits/test_start_rules_table.py` tests each pair of a way
-and a rule, and docs/reference/rules.md shows the table.
+Each `Rule`, such as a pause or a limit, can keep a run from starting. It applies to every way, unless the way lists it
+in `skips`. When a worker asks to start runs, the store's `begin` uses the table WAYS to decide which of them it has to
+check against the rules again. `tests/store/limits/test_start_rules_table.py` tests each pair of a way and a rule, and
+docs/reference/rules.md shows the table.
 """
 
 from collections.abc import Mapping

@@ -1,1 +1,1 @@
-"""Code shared by schedulers and workers, which Rota calls *nodes*: settings, membership, heartbeats and metrics."""
+"""Code that schedulers and workers share: settings, joining the cluster, heartbeats and metrics."""

@@ -1,4 +1,4 @@
-"""Registers a scheduler or worker as a *node* of the cluster, and renews its lease with heartbeats.
+"""Registers a scheduler or worker as a node of the cluster, and renews its lease with heartbeats.
 
 Heartbeats come from a separate thread with its own connection, so no handler can delay them. Only the store decides
 whether a node is dead. Between heartbeats, the node relies on `Lease`, its own view of the lease.
@@ -77,8 +77,8 @@ class Watch:
 class Lease:
     """A node's local view of its lease. It expires before other nodes may take over the node's runs.
 
-    Here, a lease starts when its renewal is *sent*. The store starts it when the renewal arrives, so it expires later
-    in the store.
+    Here, the lease starts when the node sends a renewal. In the store it starts when the renewal arrives, and so it
+    expires later.
     """
 
     def __init__(self, seconds: float) -> None:
@@ -203,7 +203,7 @@ class Heartbeat(threading.Thread):
             except Exception:
                 log.exception("heartbeat of process %s failed", self._node)
                 pause = min(1.0, self._beat)
-        # /ready fails until the process has joined again. It keeps naming a stall that has ended the membership.
+        # /ready fails until the process has joined again. It keeps naming a stall that has cost the node its id.
         self._stats.set("degraded", ["lease", *self._stats.stalls.current()])
         self._connection.close()
 

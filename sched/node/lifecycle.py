@@ -202,9 +202,9 @@ async def every(seconds: float, step: Callable[[], Awaitable[None]]) -> None:
 
 
 async def rejoining(membership: Callable[[], Awaitable[None]], stop: asyncio.Event, lease: float) -> None:
-    """Calls `membership`, which joins the cluster and works as a node, again and again until `stop` is set.
+    """Calls `serve`, which joins the cluster and works as a node, again and again until `stop` is set.
 
-    The pause between two calls grows, and is reset when a membership has lasted longer than `lease` seconds.
+    The pause between two calls grows, and is reset when a call has lasted longer than `lease` seconds.
     """
     backoff = Backoff()
     while not stop.is_set():

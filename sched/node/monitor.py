@@ -53,8 +53,8 @@ _HELP = {
 class Collector:
     """Converts a node's `Stats` to Prometheus metrics.
 
-    To keep the number of series small, there are only five labels: the node's kind (scheduler or worker), an
-    attempt's outcome, the kind of a rejected write, a problem's code, and the handler.
+    To keep the number of series small, there are only five labels: the node's kind, an attempt's outcome, the kind of a
+    rejected write, a problem's code, and the handler.
     """
 
     stats: Stats

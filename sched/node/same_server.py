@@ -1,14 +1,13 @@
-"""Checks that all nodes (schedulers and workers) of a store use the same broker server or cluster.
+"""Checks that all nodes of a store use the same broker server or cluster.
 
-Nodes also compare the broker's name (`rota.sched.broker.name_of`). But the name cannot show this, because it leaves
-out the host. So each node reads the id of its server once per heartbeat, and stores a *report* with that id in its
-row of the store.
+Nodes also compare the broker's name (`rota.sched.broker.name_of`). But the name cannot show this, because it leaves out
+the host. So each node reads the id of its server once per heartbeat, and reports that id in its row of the store.
 
 Different ids in two reports prove nothing yet: after a server was replaced, a node reports the old id until it has
 reconnected. They prove that there are two servers only if both nodes keep reading their different ids.
 
-The nodes of the newer server then exit. Hosts share no clock, so a *rank* decides which server is newer: a newly seen
-server gets a rank above all ranks that nodes have reported so far.
+The nodes of the newer server then exit. Hosts share no clock, so nodes number the servers instead: a newly seen server
+gets a `rank` above all ranks that nodes have reported so far.
 """
 
 import asyncio

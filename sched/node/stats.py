@@ -1,4 +1,4 @@
-"""The metrics of a node (scheduler or worker): daily counters, and histograms of lags. Each heartbeat stores them.
+"""The metrics of a node: daily counters, and histograms of lags. Each heartbeat stores them.
 
 `rota status` adds up the metrics of all nodes, so it never has to count ended runs. Each histogram has two windows of
 five minutes that rotate, so percentiles cover the last five to ten minutes. The console draws the last hour, minute by
@@ -98,7 +98,7 @@ class Stats:
     def seen(self, numbers: Iterable[int]) -> bool:
         """Records the numbers that the store has just given to messages. Returns False if one is below an earlier one.
 
-        These *dispatch numbers* only rise, so False suggests that the store was restored from a backup.
+        Dispatch numbers only rise, so False suggests that the store was restored from a backup.
         """
         numbers = list(numbers)
         with self._lock:

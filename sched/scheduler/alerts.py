@@ -1,4 +1,4 @@
-"""Tells the user's `on_late` handlers of late runs and overdue schedules (`sched/store/common/late_runs.py`)."""
+"""Reports late runs and overdue schedules to the user's `on_late` handlers (`sched/store/common/late_runs.py`)."""
 
 import logging
 import sys

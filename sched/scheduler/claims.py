@@ -1,17 +1,18 @@
-"""The steps of a scheduler's claim in a store with lanes, in their order.
+"""Claims due jobs for a scheduler, from a store with lanes.
 
 1. If an order key has changed, the next job of that key becomes due.
-2. If it is time, a *poll* finds out what is due now, and when something is due next.
-3. The scheduler takes due jobs, and then *ready* runs, which need a new message. Under a backlog, urgent ones come
-   first, and get up to half of the claim.
+2. If it is time, a poll finds out what is due now, and when something is due next.
+3. The scheduler takes due jobs, and then the runs that need a new message (`ready_at`). Under a backlog, urgent ones
+   come first, and get up to half of the claim.
 4. It works out how long it may sleep, and whether it has to call `fire` first.
 
 Each statement commits on its own. pacing.py has the timers, lanes.py the watermarks, and the store the statements
 (`sched/store/lane_store.py`).
 
-The store *holds* runs that have limits, and `fire` starts them later. That doubles their cost. So an awake scheduler first
-checks whether the limits of the jobs that it claimed last have room for a whole batch of further jobs. It checks under the
-lock that guards all starts of held runs (`lock_limits`), and then starts the runs of these limits in the same transaction.
+Runs that have limits become held runs, and `fire` starts them later. That doubles their cost. So a busy scheduler first
+checks whether the limits of the jobs that it claimed last have room for a whole claim of further jobs. It checks under
+the lock that guards all starts of held runs (`lock_limits`), and then starts the runs of these limits in the same
+transaction.
 """
 
 import math
@@ -113,7 +114,7 @@ def _claim(store: LaneStore, me: SchedulerState, closed: Collection[str], limit:
 def _claim_with_room(store: LaneStore, me: SchedulerState, limit: int) -> Queries[Claimed]:
     """Claims jobs under the lock of limits (`lock_limits`), and publishes at once those whose limits have room.
 
-    It does not poll. A poll updates the scheduler's row in `node`, which a change of limits locks, too.
+    It does not poll. A poll updates the scheduler's row in `member`, which a change of limits locks, too.
     """
     if time.monotonic() >= me.urgent_at:
         me.urgent.found = bool(me.urgent.crowded or (yield from due_lanes(store)))

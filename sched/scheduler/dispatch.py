@@ -1,10 +1,8 @@
 """A scheduler's main loop: it claims due jobs, publishes them, and waits for the broker's confirms.
 
-`Dispatcher.round` is the body of the loop, and claims.py has the steps of its claim. No transaction is open while it
+`Dispatcher.round` is the body of the loop, and claims.py implements its claim. No transaction is open while it
 publishes. Claimed runs stay in `outstanding` until the broker confirms them. If a message was returned or rejected, or if
 its outcome is unknown, the scheduler publishes it again. Workers drop duplicates.
-
-The store gives each claimed run a rising *dispatch number*, which identifies this publication of the run.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Keeps stored schedules in step with the options of their handlers (`sched/store/common/handler_defaults.py`)."""
+"""Updates stored schedules when the options of their handlers change (`sched/store/common/handler_defaults.py`)."""
 
 import logging
 from dataclasses import dataclass

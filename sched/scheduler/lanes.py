@@ -1,12 +1,12 @@
 """The order in which a scheduler's claims read lanes, and the time from which they read each lane. Pure.
 
-A *lane* is one partition of one queue. A *claim* takes due jobs, and a *walk* is the order in which one claim reads the
-lanes. Each walk starts after the lane that was served last, so no lane starves under overload.
+A `Walk` lists the lanes in the order in which one claim reads them. Each walk starts after the lane that was served
+last, so no lane starves under overload.
 
-Every lane has a *low watermark*: the due time from which claims read it. All rows that were due earlier are gone, so
-claims skip their dead index entries, which an old snapshot can keep for hours. The watermark trails the claims by
-TRAIL, because a submit may commit late. A *poll* only checks what is due, and some polls start further back. If a poll
-finds a row below the watermark, the watermark moves back to that row.
+Claims read each lane from its low watermark, a due time. All rows that were due earlier are gone, so claims skip their
+dead index entries, which an old snapshot can keep for hours. The watermark trails the claims by TRAIL, because a submit
+may commit late. Polls only check what is due, and some start further back. If a poll finds a row below the watermark,
+the watermark moves back to that row.
 """
 
 from bisect import bisect_left

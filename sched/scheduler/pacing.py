@@ -1,12 +1,11 @@
 """When a scheduler polls, which lanes it claims from, and how long it sleeps.
 
-A *poll* finds out what is due, and a *claim* takes it (claims.py). A *lane* is one partition of one queue, and its
-*watermark* is the due time from which claims read it (lanes.py). A *held* run waits until its limits have room. A
-*ready* run waits to be published again. A queue's *cap* limits its runs that are published but have not begun. A queue
-that has reached its cap is *closed*, and claims skip it.
+A poll finds out what is due, and a claim takes it (claims.py), from the watermark of each lane on (lanes.py). Claims
+also take the runs that are ready to be published again. They skip the `closed` queues, which have reached their cap on
+runs that are published but have not begun (queue_depths.py).
 
-A scheduler is *asleep* while little is due. Clients then notify it of each job, and it claims only from the queues that
-notifications and polls name. Under load it is *awake*: clients stop notifying, and it claims again and again.
+While little is due, a scheduler sleeps. Clients then notify it of each job, and it claims only from the queues that
+notifications and polls name. Under load it stays awake: clients stop notifying, and it claims again and again.
 
 All `*_at` and `*_until` are times of the monotonic clock.
 """

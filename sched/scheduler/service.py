@@ -3,10 +3,9 @@
 It has one asyncio loop and a heartbeat thread. Heartbeats and notifications have their own connections to the store.
 Claims, AMQP commands and housekeeping share one connection unless they are busy (`node_connections.py`).
 
-A *membership* is the time that the process works under one node id. It ends when the process has to stop, when the
-store reports that the node was declared dead, or when a claim gets no response. Such a claim may have been committed,
-with runs that this process knows nothing about. So the scheduler joins again under a new id, and a sweep (`_sweep`)
-publishes the runs of the old id.
+The process keeps its node id until it has to stop, until the store reports that the node was declared dead, or until a
+claim gets no response. Such a claim may have been committed, with runs that this process knows nothing about. So the
+scheduler joins again under a new id, and a sweep (`_sweep`) publishes the runs of the old id.
 """
 
 import asyncio
@@ -59,14 +58,15 @@ DEADLINE_SECONDS = 1.0
 HOUSEKEEPING_SECONDS = 60.0
 """The pause between two rounds of housekeeping."""
 STUCK_SECONDS = 90.0
-"""The time limit for a round of claims. Its waits are shorter, so a longer round has hung, and ends the membership."""
+"""The time limit for a round of claims. Its waits are shorter, so a longer round has hung: the scheduler rejoins."""
 
 
 def run_scheduler(settings: Settings) -> int:
     """Runs a scheduler until SIGTERM or SIGINT, then drains it. Returns the exit code.
 
-    At the start, raises Unreachable or NotMigrated if the store is not usable, and ForeignVhost if the broker's vhost belongs to
-    another store. Later, the scheduler waits until both are usable again. Raises OtherBroker if live nodes use another broker.
+    At the start, raises Unreachable or NotMigrated if the store is not usable, and ForeignVhost if the broker's vhost
+    belongs to another store. Later, the scheduler waits until both are usable again. Raises OtherBroker if live nodes
+    use another broker.
     """
 
     async def run() -> None:
@@ -114,7 +114,7 @@ class Scheduler:
         self._node: int | None = None
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Runs one membership after the other, until `stop` is set."""
+        """Joins the cluster, and joins again whenever the scheduler has lost its node id, until `stop` is set."""
         async with self._connections.tended():
             await self._run(stop)
 
@@ -152,7 +152,7 @@ class Scheduler:
         await tolerant(log, "cannot deregister", self._leave())  # lets other schedulers take its partitions at once
 
     async def _registration(self, stop: asyncio.Event) -> None:
-        """Runs one membership, from joining to leaving."""
+        """Works under one node id, from joining to leaving."""
         store, settings = self._store, self._settings
         await self._leave()
         await until_first(stop.wait(), self._server.admit(settings.beat, settings.lease))
@@ -299,7 +299,7 @@ class Scheduler:
                 log.warning("deadlines: %s", error)
 
     async def _run_housekeeping(self) -> None:
-        """Runs one round of housekeeping, on its own connection to the store, so that its lock waits do not delay claims."""
+        """Runs one round of housekeeping, on its own connection, so that its lock waits do not delay claims."""
         work = self._store.run_housekeeping(
             self._housekeeping_connection, self._settings.history_keep, self._drop_queues
         )

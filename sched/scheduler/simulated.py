@@ -1,4 +1,4 @@
-"""A scheduler for `rota.testing`, without a process, broker or clock of its own. The test calls each step itself."""
+"""A scheduler for `rota.testing`, without a process, broker or clock of its own. The test calls its methods itself."""
 
 from collections.abc import Coroutine, Sequence
 from dataclasses import dataclass
@@ -25,7 +25,7 @@ DEFAULTS = Settings()
 
 @dataclass(frozen=True, slots=True)
 class _DirectConnection:
-    """An asyncio connection that runs transactions on a synchronous client. Its coroutines never wait, so they need no event loop."""
+    """An async connection on top of a synchronous client. Its coroutines never wait, so they need no event loop."""
 
     client: Client
 

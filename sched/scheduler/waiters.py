@@ -1,11 +1,10 @@
 """Decides when a scheduler polls the jobs that wait for other jobs (`sched/store/common/needs/waiters.py`).
 
-A *waiter* is a job that needs other jobs to end first. These jobs are the *members* of its batch. An *edge* connections a
-waiter to one member, and is *open* until the member's outcome is recorded. A *look* is a poll of a waiter's open edges.
+The store has an `Edge` from each such `waiter` to each member of its batch (`sched/model/needs.py`).
 
 Workers do not report the end of a member, so a member costs them no more than any other job. Instead, a scheduler
-*watches* the waiters of the jobs that it dispatches: it polls them at once, and then with growing pauses. It keeps the
-list of watched waiters only in memory.
+watches the waiters of the jobs that it dispatches: it polls their open edges at once, and then with growing pauses. It
+keeps the list of watched waiters only in memory.
 
 A background scan finds the ended members that watching has missed. It reads one page of all open edges each second, and
 starts again after the last page.

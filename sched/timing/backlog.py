@@ -1,7 +1,4 @@
-"""The due ticks (scheduled times) of a schedule. Pure.
-
-Counts and selects them with bounded work, even after a very long outage.
-"""
+"""Counts and selects the due ticks of a schedule, with bounded work even after a very long outage. Pure."""
 
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

@@ -1,6 +1,6 @@
 """Applies a calendar to the local times that a schedule names (times.py). Pure.
 
-A *nominal* time is one that the schedule names before its calendar moves it. A moved time keeps its time of day.
+A time that the calendar moves keeps its time of day. The method `nominal` returns the times before the move.
 """
 
 from calendar import monthrange

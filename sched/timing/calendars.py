@@ -1,6 +1,6 @@
 """Says which days are business days. Pure.
 
-A *code* such as "US", "DE-BE" or "NYSE" names a country, a region or an exchange of the package `holidays`. A company's own
+The package `holidays` names countries, regions and exchanges by codes such as "US", "DE-BE" or "NYSE". A company's own
 calendar adds closed and open days to a code, and has a lower-case letter in its name.
 """
 

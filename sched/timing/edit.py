@@ -1,7 +1,6 @@
 """Plans how a stored schedule continues after a user has changed it. Pure.
 
-The plan has the job's new cursor, which is its next tick (scheduled time). It also *settles* the ticks that were due
-before the change: each either becomes a run or is skipped.
+The plan has the job's new cursor. It also settles each tick that was due before the change, as a run or as skipped.
 
 The old definition settles these ticks, exactly as a scheduler would if it claimed the job just before the change. So
 the old misfire policy decides which of them run. A tick whose time has come, but whose jitter has not passed yet, still

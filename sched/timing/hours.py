@@ -1,8 +1,8 @@
 """Opening hours: says whether a limit is closed at an instant, and until when. Pure.
 
-Cron expressions *name* the minutes whose local time they match. So they name no minute of an hour that a clock change
-skips, and both passes of one that it repeats. The minutes of a day are the bits of one integer, with 00:00 as the
-lowest. Results are cached by day, because many limits share their hours.
+A cron expression selects minutes by their local time. So it selects no minute of an hour that a clock change skips, and
+both passes of one that it repeats. The minutes of a day are the bits of one integer, with 00:00 as the lowest. Results
+are cached by day, because many limits share their hours.
 """
 
 from collections.abc import Mapping

@@ -1,8 +1,8 @@
 """Forecasts how many schedules fire in each minute of the coming days, and which schedules cause spikes. Pure.
 
-A *fire* is one job becoming due at one tick (scheduled time). The ticks of a schedule are computed once for all jobs
-that share it, but jitter has to be computed for each job. If that is too much work, the forecast takes samples. It samples
-only among schedules that fire about equally often, so frequent schedules never hide a monthly spike.
+The forecast counts each tick of each job. The ticks of a schedule are computed once for all jobs that share it, but
+jitter has to be computed for each job. If that is too much work, the forecast takes samples. It samples only among
+schedules that fire about equally often, so frequent schedules never hide a monthly spike.
 """
 
 from collections import Counter, defaultdict

@@ -1,6 +1,6 @@
-"""The *period* of a schedule: the longest of the local month, week and day in which it fires at most once. Pure.
+"""Finds the longest of the local month, week and day in which a schedule fires at most once. Pure.
 
-An edit that keeps the period also keeps each period's one run (`edit.py`).
+An edit that keeps this `Period` also keeps the one run of each month, week or day (`edit.py`).
 """
 
 import re

@@ -1,8 +1,9 @@
-"""Recomputes stored ticks after the rules of a time zone or a calendar have changed, or after the store's clock was set back. Pure.
+"""Recomputes stored ticks after a time zone or a calendar has changed, or the store's clock was set back. Pure.
 
-Each stored tick (scheduled time) that follows a local clock has a *mark*: the release of the IANA time zone database that
-computed it, and the zone's UTC offset at the tick in seconds, such as `2026b 7200`. With a calendar, the mark goes on with the
-calendar's stamp, the release of `holidays`, and the first local time before any roll that has not had its run.
+The store keeps a `zone_mark` with each tick that follows a local clock. It has the release of the IANA time zone
+database that computed the tick, and the zone's UTC offset at the tick in seconds, such as `2026b 7200`. With a
+calendar, the mark goes on with the calendar's stamp, the release of `holidays`, and the first local time before any
+roll that has not had its run.
 
 The mark lets processes with different releases share a store. The newest release wins: a process with an older release does not
 change ticks that a newer one computed.

@@ -1,8 +1,9 @@
 """Expands recurrence rules (RFC 5545) in naive local time, at a cost that does not depend on a rule's age. Pure.
 
-dateutil walks from a rule's start at each call, and searches until the year 9999 for a tick that never comes. So it only
-finds the days of a single year that match the parts BYMONTH to BYDAY. The start then matters only as the *phase*: the
-number of its period (year, month, week...), modulo INTERVAL. Rules that differ in their age or time of day share all days.
+dateutil walks from a rule's start at each call, and searches until the year 9999 for a tick that never comes. So it
+only finds the days of a single year that match the parts BYMONTH to BYDAY. The start then matters only by the number of
+its period (year, month, week...) modulo INTERVAL, the `phase`. Rules that differ in their age or time of day share all
+days.
 
 In this module a day is its ordinal, and a time is a number of seconds since the midnight of day 0.
 """

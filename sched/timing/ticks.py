@@ -1,4 +1,4 @@
-"""Computes the ticks (scheduled times) of a schedule, and resolves local time to UTC around clock changes. Pure.
+"""Computes the ticks of a schedule, and resolves local time to UTC around clock changes. Pure.
 
 The default rule is that of Debian's cron. A job with a fixed hour and minute runs once for each time that it names. If the clock
 skips that time (a gap), the job runs right after the gap. If the time occurs twice (an overlap), it runs the first time. A job

@@ -4,9 +4,7 @@ A limit applies to the handlers that name it (`Limit`), to a queue (`queue:NAME`
 set the limits of queues and tenants with `rota limits`, and can override those of handlers. `admission.py` decides
 which runs may start.
 
-A limit can also have rules for each *key*: the tenant of a run, or the value of an argument such as a customer id. A
-*gate* is a limit that a run has to pass, together with the run's key in that limit. A *held* run waits in the store
-until its limits have room. A published run uses a *slot* in each of its limits.
+A limit can also have rules for each limit key. A published run uses a slot in each of its limits.
 """
 
 import re
@@ -87,8 +85,8 @@ class Limit:
         name: the name of the limit. Handlers with the same limit share it.
         running: the most runs at a time. A run that waits for a retry does not count.
         rate: the most starts, such as "100/s". Runs beyond the rate are not dropped, but start later.
-        key: the name of an argument. Its value is a run's limit key. Runs with different limit keys take turns. If a run has no
-            argument "tenant", that name stands for its job's tenant.
+        key: the name of an argument. Its value is a run's limit key. The limit serves its limit keys round-robin. If a
+            run has no argument "tenant", that name stands for its job's tenant.
         each: the limit of each limit key.
         breaker: pauses the limit while a service is down.
         cost: the name of an argument, such as "tokens". Each start uses that much of `rate`, and of the rate in `each`. A cost is a

@@ -1,15 +1,14 @@
 """Decides which held runs may start. Pure.
 
-A limit's used *slots* are counted from the rows of the runs that are running or waiting for a worker, so there is no
-counter that could drift. Held runs with the same queue, limits and keys form a *group*. The keys of a limit form a
-*line* and take turns: the next key in line gets the next free slot. If queues have weights, a limit has a line
-for each queue, and a weighted draw picks the queue for each start.
+The used slots of a limit are counted from the rows of the runs that are running or waiting for a worker, so there is no
+counter that could drift. A limit serves its keys round-robin: the next key in line gets the next free slot. If queues
+have weights, the keys of each queue wait in a separate line, and a weighted draw picks the queue for each start.
 
-If a limit has few keys, `plan` receives all its groups. If it has many, `plan` receives only a `Window`: the keys that
-are next in line.
+If a limit has few keys, `plan` receives each `HeldGroup` of the limit. If it has many, `plan` receives only a `Window`:
+the keys that are next in line.
 
-The most urgent runs get every second start of their line, and every second start of their own key. The other starts go by
-the turns, so no key and no priority starves.
+The most urgent runs get every second start of their line, and every second start of their own key. The other starts
+follow the round-robin, so no key and no priority starves.
 """
 
 import math
@@ -52,7 +51,7 @@ AGAIN = 1.0
 
 
 class LineName(NamedTuple):
-    """Names a line.
+    """Names the limit keys that share one round-robin, and so wait in one line.
 
     limit: the first limit that its groups have to pass. For a window whose first limit is that of a tenant, or a job's ban
         on overlapping runs, it is only the prefix `tenant:` or `job:`, because all such limits share one line.
@@ -64,19 +63,19 @@ class LineName(NamedTuple):
 
     @property
     def turn(self) -> str:
-        """The entry in the limit's state that has the key of the latest start, and the starts that are left in its turn."""
+        """The entry in the limit's state with the key of the latest start, and the rest of its share of the round."""
         return f"turn {self.queue}".rstrip()
 
     @property
     def place(self) -> str:
-        """Like `turn`, for a line with many keys. The entry has the *place* at which the next window begins."""
+        """Like `key_entry`, for a line with many keys. It has the position at which the next window begins."""
         return f"place {self.queue}".rstrip()
 
 
 class Window(NamedTuple):
-    """The keys that are next in a line that is too long to read completely. Each of these keys gets one turn.
+    """The keys that are next in a line that is too long to read completely. Each gets its share of one round.
 
-    groups: the groups of these keys, in the order of their turns.
+    groups: the groups of these keys, in round-robin order.
     spare: other groups of the line. They get the remaining room if fewer than `enough` runs of `groups` can start.
     """
 
@@ -95,10 +94,10 @@ class Admission(NamedTuple):
     soonest: the time in seconds until a run that is still held has room. Infinite if each of them waits for the end of a run.
     probes: the groups whose runs test whether a service is back, after a circuit breaker has paused their limit. The
         store starts the runs that were tried least recently.
-    stops: the windows whose limits became full, each with the place at which the next window has to begin. None
-        if other lines have taken all the room, so that the same window comes again.
+    stops: the windows whose limits became full, each with the position at which the next window has to begin. None if
+        other lines have taken all the room, so that the same window comes again.
     recount: computes `states` again if the store starts other numbers of runs than `take` says.
-    paced: the `HeldGroup.limits` of each group in `take` that is subject to a rate or to hours. The store marks these runs,
+    paced: the `limit_group` of each group in `take` that is subject to a rate or to hours. The store marks these runs,
         so that it checks them again when a worker starts them.
     starts: the new value for the argument `starts` of `plan`.
     """
@@ -114,7 +113,7 @@ class Admission(NamedTuple):
     starts: Starts | None = None
 
     def states_after(self, started: Iterable[str]) -> States:
-        """Returns the new states of the limits, given the `limits` of each run that the store has really started.
+        """Returns the new states of the limits, given the limit group of each run that the store has really started.
 
         A planned run that did not start counts neither against a rate nor as a probe.
         """
@@ -126,22 +125,22 @@ class Admission(NamedTuple):
 
 
 class _Line:
-    """Keys in the order of their turns, each with its groups. A key with weight 3 starts three runs in each of its turns.
+    """Keys in round-robin order, each with its groups. A key with weight 3 starts three runs in each round.
 
-    left: the starts that remain of the first key's turn, if an earlier plan began that turn.
-    once: each key gets only one turn.
+    left: the rest of the first key's share of the round, if an earlier plan has used a part of it.
+    once: there is only one round.
     """
 
     def __init__(self, turns: Iterable[Sequence[HeldGroup]], left: int = 0, *, once: bool = False) -> None:
         self._turns = deque(sorted(groups, key=lambda group: group.since) for groups in turns)
         self.left, self._once = left, once
         self.last: HeldGroup | None = None
-        """The group of the latest start. Its key has `self.left` more starts in this turn."""
+        """The group of the latest start. Its key has `self.left` more starts in this round."""
         self._rest, self.starts = left, 0
         tops = [(max(group.priority for group in groups), groups) for groups in self._turns]
         lowest = min((top for top, _ in tops), default=0)
         self._urgent = [(top, groups) for top, groups in tops if top > lowest]
-        """The keys that may start runs out of turn, each with its highest priority."""
+        """The keys that may start runs ahead of the rotation, each with its highest priority."""
 
     def next(self, made: _Plan, name: LineName) -> HeldGroup | None:
         """The group whose run starts next. None if no group has room."""
@@ -229,7 +228,7 @@ class _Plan:
             del self.starts[which]
 
     def choose(self, groups: list[HeldGroup]) -> HeldGroup | None:
-        """Which of a key's groups starts a run. The highest priority alternates with the others, which take turns."""
+        """Which of a key's groups starts a run. The highest priority alternates with the others, which rotate."""
         free = filter(self.may_start, _in_order(groups, self.gauges) if len(groups) > 1 else groups)
         key, urgent = rotation_gate(groups[0].limit_group), any(group.priority for group in groups)
         if urgent and (firsts := {group.priority: group for group in reversed([*free])}):
@@ -251,7 +250,7 @@ class _Plan:
     def serve(
         self, lines: Sequence[tuple[LineName, _Line]], most: int, weights: Mapping[str, int], chance: Chance
     ) -> None:
-        """Takes runs until the plan has `most` or no line has room. For each, it draws a queue, whose lines take turns."""
+        """Takes runs until the plan has `most` or no line has room. For each, it draws a queue, whose lines rotate."""
         queues: defaultdict[str, deque[tuple[LineName, _Line]]] = defaultdict(deque)
         for name, line in chance.sample(lines, len(lines)):  # no line may always be first at a shared queue or tenant
             queues[name.queue].append((name, line))
@@ -271,7 +270,7 @@ class _Plan:
         return any(self.gauges[name].wait(group.queue, None) for name in shared_in(group.limit_group))
 
     def states(self, limits: Mapping[str, StoredLimit], turns: States) -> States:
-        """Ends the plan, and returns the states that have changed. `turns` has the entries that say whose turn is next."""
+        """Ends the plan, and returns the states that have changed. `rotations` says where each round-robin goes on."""
         keys: defaultdict[str, set[str]] = defaultdict(set)
         for group in +self.held:
             for name, key in gates_in(group.limit_group):

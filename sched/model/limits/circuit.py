@@ -1,7 +1,7 @@
 """The pause and the breaker of a limit, or of one of its keys. Pure.
 
-A breaker is closed, open or half open. An open breaker pauses its limit. A half-open breaker lets a few runs (*probes*)
-test the service, and doubles their number with each *level* that succeeds.
+A breaker is closed, open or half open. An open breaker pauses its limit. A half-open breaker lets a few runs probe the
+service. Each time they succeed, it goes on to the next `level`, which has twice as many probes.
 
 Workers report only faults: errors that the breaker counts. The store knows how many runs have started and how many are
 still active, so it infers that all other runs have ended without a fault. A success therefore costs no report.

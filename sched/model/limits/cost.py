@@ -1,4 +1,4 @@
-"""The *cost* of a run: how much of its limit's rate each start uses, such as a number of tokens. Pure.
+"""Lets each start use more or less of its limit's rate, by a cost such as a number of tokens. Pure.
 
 A run starts first and pays afterwards: the next run may start once the rate has covered the cost. So the time that a run
 has to wait does not depend on its own cost, and small runs cannot starve a large one. A service that refills a quota

@@ -1,11 +1,11 @@
 """Decides which limits are in force, from what the workers of each app declare. Pure.
 
 During a deploy, workers with different versions of an app can declare different limits for a handler. So the handler's
-row in the store keeps one *declaration* for each version, with the ids of the workers (*members*) that run it. A
-declaration counts while one of its workers is live. If no worker of the handler is live, the last declarations stay.
+row in the store keeps one `Declaration` for each version, with the ids of the workers that run it. A declaration counts
+while one of its workers is live. If no worker of the handler is live, the last declarations stay.
 
-A worker *announces* its handlers by writing their rows. An announcement names its worker, unless it comes through the
-store's method `announce`, which takes no worker id.
+A worker names itself when it writes the rows of its handlers. An announcement through the store's method `announce`
+names no worker, because that method takes no worker id.
 """
 
 from collections import defaultdict
@@ -198,8 +198,8 @@ def declared_limits(
 def _rules(made: Sequence[tuple[Announced, Declaration]], fleet: Fleet) -> Rules:
     """Merges the declarations of one limit into its rules.
 
-    A limit can divide its runs by the value of an argument, its *key*. Each handler may name another argument as the
-    key, with another default. The handler's newest declaration decides both.
+    A limit can take its limit key from an argument. Each handler may name another argument, with another default. The
+    handler's newest declaration decides both.
     """
     keyed = {
         row.name: given({"key": each.limit["key"], "default": each.limit.get("default")})

@@ -197,8 +197,8 @@ def gates(limits: Iterable[StoredLimit], run: Any, *, alone: bool) -> str | None
 def barrier_of(job_id: str) -> str:
     """The `Policy.after` of runs that wait until nothing runs any more that this job has replaced, such as the members of a batch.
 
-    A JOB gate holds one UUID. So a *barrier* is the job's id with the UUID version 8, which no job has. Any number of runs may
-    pass it together.
+    A JOB gate has room for one UUID. So this is the job's id with the UUID version 8, which no job has. Any number of
+    runs may pass that gate together.
     """
     return f"{job_id[:14]}8{job_id[15:]}"
 

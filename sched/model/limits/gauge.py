@@ -37,7 +37,7 @@ NEXT = Cause("next", of_key=False, why="its turn comes next")
 
 
 class Gauge:
-    """The free capacity of one limit. In its methods, a *scope* is one key, or None for all runs of the limit."""
+    """The free capacity of one limit. The argument `scope` is one limit key, or None for all runs of the limit."""
 
     def __init__(self, limit: StoredLimit, now: datetime) -> None:
         self.limit, self.state = limit, dict(limit.state)

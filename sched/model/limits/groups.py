@@ -1,7 +1,6 @@
 """The counts of runs from which `admission.py` decides which runs may start. Pure.
 
-The store groups runs by their column `limit_group`. That JSON text has the run's queue and its gates (`gates.py`). The keys
-of a limit take *turns* at its free slots.
+The store groups runs by their column `limit_group`, which is JSON text (`gates.py`).
 """
 
 import json
@@ -52,7 +51,7 @@ class HeldGroup(NamedTuple):
 
 
 class Slot(NamedTuple):
-    """A count of published runs that have the same `limits`, and so use slots of these limits.
+    """A count of published runs that have the same limit group, and so use slots of the same limits.
 
     running: whether the runs are running, or still wait for a worker.
     newest: the latest time at which one of them was claimed.
@@ -88,7 +87,7 @@ def shared_in(limit_group: str) -> list[str]:
 
 @lru_cache(maxsize=20_000)
 def rotation_gate(limit_group: str) -> tuple[str, str]:
-    """Returns the limit and key under which a run takes turns: its first gate with a key, or else its first gate."""
+    """Returns the gate in whose round-robin a run waits: its first gate with a key, or else its first gate."""
     gates = gates_in(limit_group)
     return next((gate for gate in gates if gate[1]), gates[0])
 
@@ -100,6 +99,6 @@ def place_of(limit_group: str) -> str:
 
 @lru_cache(maxsize=20_000)
 def rotation_place(limit_group: str) -> str:
-    """Returns the prefix of `place_of` that is common to all groups that share a turn (see `rotation_gate`)."""
+    """Returns the prefix of `place_of` that ends with the `rotation_gate`. Groups with this prefix rotate as one."""
     gates, turn = gates_in(limit_group), rotation_gate(limit_group)
     return json.dumps(gates[: gates.index(turn) + 1], ensure_ascii=False)[1:-1] if turn[1] else place_of(limit_group)

@@ -1,4 +1,4 @@
-"""Pauses and resumes runs that wait for a limit (held runs). Pure.
+"""Pauses and resumes held runs. Pure.
 
 Schedulers admit only the held runs whose `waits_for` is "limit". A pause changes it to "pause". So the run stays held,
 and keeps its place among the runs that wait for the same limits.

@@ -5,7 +5,7 @@ the store checks the rate again when a worker asks to start a run. A run that is
 worker. A run that is earlier than that returns to the schedulers. Under a slow rate, the schedulers compute the next
 allowed start from the time at which a run last really started.
 
-A *scope* identifies one rate: the rate of a whole limit, or of one of its keys.
+The rate of a whole limit, and the rate of each of its keys, each have an id, `scope` (see `rated`).
 """
 
 import hashlib
