@@ -4,7 +4,7 @@
 JSON. The library jsonschema-rs decides whether a value fits a JSON Schema, and `fault` says why it does not. The library's
 own error for `anyOf` names no remedy, and contains every error of every branch: 100 MB for a list of 50,000 wrong items.
 
-`check_json` and `fault` stop at the first error, and check a value before its members. So a list of 250,000 wrong items
+`check_json` and `fault` stop at the first error, and check a value before its parts. So a list of 250,000 wrong items
 costs no more than a list of one.
 """
 
@@ -300,27 +300,27 @@ def _linked(text: str) -> Schema:
     entries = (whole := json.loads(text, object_hook=_without_flag)).pop("$defs", {})
     found: dict[int, Schema] = {}
 
-    def link(part: Any) -> Any:
+    def resolve(part: Any) -> Any:
         if not isinstance(part, dict):
-            return [*map(link, part)] if isinstance(part, list) else part
+            return [*map(resolve, part)] if isinstance(part, list) else part
         if name := _entry(part):
-            return link(entries[name])
+            return resolve(entries[name])
         if id(part) not in found:
             found[id(part)] = schema = Schema(part)  # registered before it is filled, because it can refer to itself
             schema.source = {**part, "$defs": entries}
-            schema.update({key: link(part[key]) for key in part.keys() & _NESTED})
+            schema.update({key: resolve(part[key]) for key in part.keys() & _NESTED})
             if "properties" in part:
-                schema["properties"] = {name: link(each) for name, each in part["properties"].items()}
+                schema["properties"] = {name: resolve(each) for name, each in part["properties"].items()}
         return found[id(part)]
 
-    schema: Schema = link(whole)
+    schema: Schema = resolve(whole)
     return schema
 
 
 class Fault(NamedTuple):
     """The first part of a value that does not match its schema.
 
-    steps: the path from the whole value to the part, as member names and indexes.
+    steps: the path from the whole value to the part, as property names and indexes.
     keyword: the keyword of the schema that the part violates.
     schema: the schema of the part.
     value: the part.
@@ -333,7 +333,7 @@ class Fault(NamedTuple):
 
     @property
     def name(self) -> str:
-        """The first missing member (keyword `required`) or unknown member (`additionalProperties`)."""
+        """The first missing property (keyword `required`) or unknown property (`additionalProperties`)."""
         if self.keyword == "required":
             return next(str(name) for name in self.schema["required"] if name not in self.value)
         return min(_unknown(self.schema, self.value))
@@ -349,8 +349,8 @@ class Fault(NamedTuple):
 
     def problem_and_remedy(self, root: str) -> tuple[str, str]:
         path = root
-        for step in self.steps:
-            path += f"[{step}]" if isinstance(step, int) else f".{step}"
+        for key in self.steps:
+            path += f"[{key}]" if isinstance(key, int) else f".{key}"
         path = path.removeprefix(".")[:200]
         if self.keyword == "required":
             return f"{path} lacks {self.name!r}", "add it"
@@ -381,9 +381,9 @@ def _explained(schema: Schema, value: Any) -> Fault:
         return _explained(schema["then"], value)
     if isinstance(value, dict) and schema.get("additionalProperties") is False and _unknown(schema, value):
         return Fault((), "additionalProperties", schema, value)
-    for step, inner, member in parts(schema, value):
-        if (found := fault(inner, member)) is not None:
-            return found._replace(steps=(step, *found.steps))
+    for key, inner, part in parts(schema, value):
+        if (found := fault(inner, part)) is not None:
+            return found._replace(steps=(key, *found.steps))
     return Fault((), "", schema, value)
 
 
@@ -410,9 +410,9 @@ def rounded(schema: Schema, value: Any) -> Fault | None:
         return Fault((), "rounded", schema, value)
     if schema.get("type") == "number" and isinstance(value, int) and not _is_float(value):
         return Fault((), "rounded", schema, value)
-    for step, inner, member in parts(schema, value):
-        if (found := rounded(inner, member)) is not None:
-            return found._replace(steps=(step, *found.steps))
+    for key, inner, part in parts(schema, value):
+        if (found := rounded(inner, part)) is not None:
+            return found._replace(steps=(key, *found.steps))
     return None
 
 
@@ -429,16 +429,16 @@ def _unknown(schema: Mapping[str, Any], value: Mapping[str, Any]) -> list[str]:
 
 
 def parts(schema: Schema, value: Any) -> Iterator[tuple[str | int, Schema, Any]]:
-    """Yields the members of a value that have a schema: the step to the member, its schema, and the member."""
+    """Yields the parts of a value that have a schema: the name or index of the part, its schema, and the part."""
     if isinstance(value, dict):
         known, others = schema.get("properties", {}), schema.get("additionalProperties")
         names = schema.get("propertyNames")
-        for name, member in value.items():
+        for name, part in value.items():
             if names is not None:
                 yield name, names, name
             inner = None if name == UNSET else known.get(name, others)
             if isinstance(inner, Schema):
-                yield name, inner, member
+                yield name, inner, part
     elif isinstance(value, list):
         first = schema.get("prefixItems", ())
         for n, item in enumerate(value):
@@ -448,7 +448,7 @@ def parts(schema: Schema, value: Any) -> Iterator[tuple[str | int, Schema, Any]]
 
 
 def _choice(schema: Schema, value: Any) -> Fault:
-    """Returns the fault in the branch that the user meant: the only branch that has the value's type and required members."""
+    """Returns the fault in the branch that the user meant: the only one whose type and required properties fit."""
     faults = (_explained(branch, value) for branch in schema["anyOf"])
     close = [each for each in faults if each.steps or each.keyword not in {"type", "required", "enum", "const"}]
     return close[0] if len(close) == 1 else Fault((), "anyOf", schema, value)
@@ -476,7 +476,7 @@ def _wanted(schema: Mapping[str, Any]) -> str:
 
 
 def _either(branches: Sequence[Mapping[str, Any]]) -> str:
-    """Describes the alternatives of `anyOf`. If several are objects, names each by its first required member."""
+    """Describes the alternatives of `anyOf`. If several are objects, names each by its first required property."""
     first = [repr(each["required"][0]) for each in branches if each.get("required")]
     if len(first) < 2:
         return " or ".join(dict.fromkeys(map(_wanted, branches)))

@@ -106,8 +106,8 @@ def check_classes(schema: Mapping[str, Any], value: Any, path: str) -> None:
         return
     schema = next((each for each in schema.get("anyOf", ()) if each.accepts(value)), schema)
     inner = schema.get("items") or schema.get("additionalProperties") or {}
-    for step, member in value.items() if isinstance(value, dict) else enumerate(value):
-        if type(step) not in CLASSES and "additionalProperties" not in schema:
-            check_classes({}, step, f"a key of {path}")
-        if type(member) not in CLASSES or isinstance(member, list | dict):
-            check_classes(inner, member, f"{path}.{step}" if isinstance(value, dict) else f"{path}[{step}]")
+    for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+        if type(key) not in CLASSES and "additionalProperties" not in schema:
+            check_classes({}, key, f"a key of {path}")
+        if type(item) not in CLASSES or isinstance(item, list | dict):
+            check_classes(inner, item, f"{path}.{key}" if isinstance(value, dict) else f"{path}[{key}]")

@@ -29,23 +29,23 @@ class _Series(NamedTuple):
 
 
 class Stalls:
-    """The current series of failures of each operation (`place`). One thread records them, and any thread may read."""
+    """The current series of failures of each operation. One thread records them, and any thread may read."""
 
     def __init__(self) -> None:
         self._series: dict[str, _Series] = {}
 
-    def failed(self, place: str, code: str, cause: str, took: float = 0.0) -> bool:
+    def failed(self, operation: str, code: str, cause: str, took: float = 0.0) -> bool:
         """Records a try that has failed after `took` seconds. Returns whether this failure starts a new series.
 
         code: the code under which the status reports the stall.
         """
-        now, old = time.monotonic(), self._series.get(place)
+        now, old = time.monotonic(), self._series.get(operation)
         since = old.since if old and now - took < old.until else None
-        self._series[place] = _Series(code, cause, now - took if since is None else since, now, now + took + GAP)
+        self._series[operation] = _Series(code, cause, now - took if since is None else since, now, now + took + GAP)
         return since is None
 
     @contextmanager
-    def watch(self, place: str, code: str, what: str) -> Iterator[None]:
+    def watch(self, operation: str, code: str, what: str) -> Iterator[None]:
         """Records a RotaError from the block as a failure, and raises it again.
 
         If the block succeeds, the stall ends.
@@ -54,12 +54,12 @@ class Stalls:
         try:
             yield
         except RotaError as error:
-            self.failed(place, code, f"{what}: {error}", time.monotonic() - began)
+            self.failed(operation, code, f"{what}: {error}", time.monotonic() - began)
             raise
-        self.ended(place)
+        self.ended(operation)
 
-    def ended(self, place: str) -> None:
-        self._series.pop(place, None)
+    def ended(self, operation: str) -> None:
+        self._series.pop(operation, None)
 
     def current(self) -> dict[str, str]:
         """The cause of each stall, by its code."""

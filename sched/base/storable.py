@@ -38,11 +38,11 @@ def jsonb_place(key: str) -> tuple[int, str]:
 
 
 def _distinct(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    members = dict(pairs)
-    if len(members) < len(pairs):
+    by_key = dict(pairs)
+    if len(by_key) < len(pairs):
         keys = [key for key, _ in pairs]
-        raise ValueError(f"two keys of a dict become {max(members, key=keys.count)!r:.100}: use only text as keys")
-    return members
+        raise ValueError(f"two keys of a dict become {max(by_key, key=keys.count)!r:.100}: use only text as keys")
+    return by_key
 
 
 def _unsigned_zero(text: str) -> float:

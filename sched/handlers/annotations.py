@@ -106,6 +106,6 @@ def plain_schema(hint: Any) -> dict[str, Any] | None:
         return {"enum": list(inner)}
     if origin in _LISTS and (items := plain_schema(inner[0])) is not None:
         return {"type": "array", "items": items}
-    if origin in _OBJECTS and inner[0] is str and (members := plain_schema(inner[1])) is not None:
-        return {"type": "object", "additionalProperties": members}
+    if origin in _OBJECTS and inner[0] is str and (values := plain_schema(inner[1])) is not None:
+        return {"type": "object", "additionalProperties": values}
     return None

@@ -77,12 +77,12 @@ def _models(value: Any, dumped: Any) -> Iterator[tuple[Any, dict[str, Any]]]:
         return
     if isinstance(dumped, dict) and has_fields(value) and hasattr(value, "model_fields_set"):
         yield value, dumped
-    for part, step in members(value, dumped):
+    for part, step in dumped_parts(value, dumped):
         if isinstance(dumped[step], dict | list):
             yield from _models(part, dumped[step])
 
 
-def members(value: Any, dumped: Any) -> Iterable[tuple[Any, Any]]:
+def dumped_parts(value: Any, dumped: Any) -> Iterable[tuple[Any, Any]]:
     """The fields or items of a value, each with its key or index in `dumped`, the JSON of the value."""
     if isinstance(dumped, dict) and has_fields(value):
         return [(getattr(value, name, None), key) for name, key in _keys(value, dumped).items()]

@@ -11,7 +11,7 @@ from rota.sched.base import sealing
 from rota.sched.base.arguments import without_values
 from rota.sched.base.errors import UsageError
 from rota.sched.base.user_warnings import log_once
-from rota.sched.handlers.conversion import ASTERISKS, Converter, members
+from rota.sched.handlers.conversion import ASTERISKS, Converter, dumped_parts
 from rota.sched.handlers.secret_places import at_secrets
 
 
@@ -59,7 +59,7 @@ def _revealed(given: Any, dumped: Any) -> Any:
     if getattr(type(given), "__pydantic_root_model__", False):
         return _revealed(given.root, dumped)
     copy: Any = dumped.copy() if isinstance(dumped, dict | list) else dumped
-    for part, step in members(given, dumped):
+    for part, step in dumped_parts(given, dumped):
         copy[step] = _revealed(part, dumped[step])
     return copy
 

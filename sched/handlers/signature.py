@@ -27,7 +27,7 @@ from rota.sched.handlers.exceptions import UnknownArgument
 from rota.sched.handlers.round_trip import has_fields
 from rota.sched.handlers.secret_places import refuse_plain
 from rota.sched.model.limits.cost import check_cost
-lazy from rota.sched.handlers.conversion import by_class, members
+lazy from rota.sched.handlers.conversion import by_class, dumped_parts
 lazy from rota.sched.handlers.secret_conversion import converter_of
 
 
@@ -296,7 +296,7 @@ def _with_objects(value: Any, dumped: Any, path: str) -> Any:
     """Returns the JSON of a value, in which the class of each object has checked and converted that object."""
     if has_fields(value) or hasattr(value, "get_secret_value"):
         return by_class(value, path, converter_of)
-    for part, step in members(value, dumped):
+    for part, step in dumped_parts(value, dumped):
         dumped[step] = _with_objects(
             part, dumped[step], f"{path}[{step}]" if isinstance(step, int) else f"{path}.{step}"
         )

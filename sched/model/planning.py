@@ -246,38 +246,38 @@ class TickPlan:
             return
         if beside and schedule.overlap == "skip" and not skips_late(schedule):
             live = live if beside.blocks(schedule, cursor, live, self.now, due.missed) else 0
-        step = advance(schedule, due.job_id, cursor, self.now, live=live, left=due.left, missed=due.missed)
-        if step.runs and step.runs[0].at == cursor and (nominal := kept_from(schedule, cursor, due.zone_data)):
-            step = replace(step, runs=(step.runs[0]._replace(nominal=nominal), *step.runs[1:]))
+        plan = advance(schedule, due.job_id, cursor, self.now, live=live, left=due.left, missed=due.missed)
+        if plan.runs and plan.runs[0].at == cursor and (nominal := kept_from(schedule, cursor, due.zone_data)):
+            plan = replace(plan, runs=(plan.runs[0]._replace(nominal=nominal), *plan.runs[1:]))
         if due.ahead:
             last = due.ahead[1]
-            step = replace(step, runs=tuple(run for run in step.runs if not ran_early(run.at, due.ahead)))
-            if step.next is not None and ran_early(step.next, due.ahead):
-                step = replace(step, next=last, due=due_time(schedule, due.job_id, last, cursor))
-        if live and step.runs and beside and not beside.goes_next:
+            plan = replace(plan, runs=tuple(run for run in plan.runs if not ran_early(run.at, due.ahead)))
+            if plan.next is not None and ran_early(plan.next, due.ahead):
+                plan = replace(plan, next=last, due=due_time(schedule, due.job_id, last, cursor))
+        if live and plan.runs and beside and not beside.goes_next:
             self.yielding.append(due.job_id)
-        if live and step.runs and schedule.overlap in {"wait", "cancel_other"}:
+        if live and plan.runs and schedule.overlap in {"wait", "cancel_other"}:
             self.held.append(due.job_id)
             if schedule.overlap == "cancel_other":
                 self.replaced.append((due.job_id, cursor))
             return
-        self.take(due.job_id, step, schedule, step.fire if beside else ())
+        self.take(due.job_id, plan, schedule, plan.fire if beside else ())
 
-    def take(self, job_id: str, step: Advance, schedule: Schedule, waiting: Sequence[datetime] = ()) -> None:
+    def take(self, job_id: str, plan: Advance, schedule: Schedule, waiting: Sequence[datetime] = ()) -> None:
         """Adds the plan for one job. Adds nothing if computing the zone mark of its next tick raises.
 
         waiting: the ticks that become held runs.
         """
-        mark = None if step.next is None else zone_mark(schedule, step.next)
+        mark = None if plan.next is None else zone_mark(schedule, plan.next)
         self.fired += [
-            Fire(job_id, at, catchup, missed, at in waiting, len(step.runs) > 1, nominal)
-            for at, catchup, missed, nominal in step.runs
+            Fire(job_id, at, catchup, missed, at in waiting, len(plan.runs) > 1, nominal)
+            for at, catchup, missed, nominal in plan.runs
         ]
-        self.skipped += [Skip(job_id, each.first, each.text()) for each in step.skipped]
-        if step.next is None or step.due is None:
+        self.skipped += [Skip(job_id, each.first, each.text()) for each in plan.skipped]
+        if plan.next is None or plan.due is None:
             self.over.append(job_id)
         else:
-            self.moved.append(Move(job_id, step.next, step.due, len(step.runs), step.missed, mark))
+            self.moved.append(Move(job_id, plan.next, plan.due, len(plan.runs), plan.missed, mark))
 
 
 def retimed(job: Any, now: str, ran: Sequence[str], *, back: bool, calendar: Calendar | None = None) -> dict[str, Any]:

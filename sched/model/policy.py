@@ -354,8 +354,8 @@ def classes(value: object, what: str) -> Errors:
 
 
 def is_one_of(error: BaseException, kinds: Any, quantifier: Callable[[Iterable[bool]], bool] = any) -> bool:
-    """`isinstance` that also looks at `any` or `all` members of a task group's error."""
+    """`isinstance` that also looks at `any` or `all` exceptions of a task group's error."""
     if isinstance(error, kinds):
         return True
-    members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
-    return bool(members) and quantifier(is_one_of(each, kinds, quantifier) for each in members)
+    exceptions = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
+    return bool(exceptions) and quantifier(is_one_of(each, kinds, quantifier) for each in exceptions)

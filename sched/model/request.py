@@ -337,14 +337,14 @@ def _simple_text(args: Mapping[str, Any], room: int) -> str:
 
     Returns "" for others, or above `room`.
     """
-    members = []
+    properties = []
     for name, value in args.items():
         if type(name) is not str or (room := room - len(name) - (len(value) if type(value) is str else 0)) < 0:
             return ""
         if not is_simple(name) or not is_simple(value):
             return ""
-        members.append(f"{_string(name)}:{_string(value) if type(value) is str else value}")
-    return f"{{{','.join(members)}}}"
+        properties.append(f"{_string(name)}:{_string(value) if type(value) is str else value}")
+    return f"{{{','.join(properties)}}}"
 
 
 def request_hash(  # noqa: PLR0913, PLR0917 - the whole request

@@ -178,9 +178,9 @@ class Run(NamedTuple):
         with the prefix JOB, which records that the run must not overlap other runs of its job, or of a job that it
         replaced.
         """
-        limits = self.limit_group if f'["{JOB}' in (self.limit_group or "") else None
+        limit_group = self.limit_group if f'["{JOB}' in (self.limit_group or "") else None
         run = self._replace(state="sleeping", waits_for="time" if at else "signal", retry_at=at, ready_at=at)
-        return run._replace(due_at=at or self.due_at, expires_at=None, attempt=0, losses=0, limit_group=limits)
+        return run._replace(due_at=at or self.due_at, expires_at=None, attempt=0, losses=0, limit_group=limit_group)
 
     @property
     def _next_claim(self) -> str | None:

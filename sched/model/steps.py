@@ -153,14 +153,13 @@ def timer_name(number: int) -> str:
 
 def in_turns(steps: Iterable[Step]) -> list[Step]:
     """The outcomes that a resume returns, in order. A row without an outcome number follows all that ended earlier."""
-    latest, places = 0, []
+    latest, keyed = 0, []
     outcomes = [step for step in steps if step.ended_at and (step.error or step.call_of is None)]
     for n, step in enumerate(sorted(outcomes, key=attrgetter("ended_at", "number"))):
         latest = max(latest, step.outcome_number or 0)
-        places.append(
-            (latest if step.outcome_number is None else step.outcome_number, step.outcome_number is None, n, step)
-        )
-    return [place[-1] for place in sorted(places)]
+        number = step.outcome_number
+        keyed.append((latest if number is None else number, number is None, n, step))
+    return [each[-1] for each in sorted(keyed)]
 
 
 class Wait(NamedTuple):

@@ -58,8 +58,8 @@ def _values(args: object) -> Iterator[str]:
     left = [args]
     while left:
         match left.pop():
-            case dict(members):
-                left += (value for name, value in members.items() if name != UNSET)
+            case dict(properties):
+                left += (value for name, value in properties.items() if name != UNSET)
             case list(items):
                 left += items
             case bool() | None:

@@ -194,14 +194,14 @@ async def set_within(event: asyncio.Event, seconds: float) -> bool:
         return False
 
 
-async def every(seconds: float, step: Callable[[], Awaitable[None]]) -> None:
-    """Calls `step` forever, with a pause between calls."""
+async def every(seconds: float, action: Callable[[], Awaitable[None]]) -> None:
+    """Calls `action` forever, with a pause between calls."""
     while True:
-        await step()
+        await action()
         await asyncio.sleep(seconds)
 
 
-async def rejoining(membership: Callable[[], Awaitable[None]], stop: asyncio.Event, lease: float) -> None:
+async def rejoining(serve: Callable[[], Awaitable[None]], stop: asyncio.Event, lease: float) -> None:
     """Calls `serve`, which joins the cluster and works as a node, again and again until `stop` is set.
 
     The pause between two calls grows, and is reset when a call has lasted longer than `lease` seconds.
@@ -209,21 +209,21 @@ async def rejoining(membership: Callable[[], Awaitable[None]], stop: asyncio.Eve
     backoff = Backoff()
     while not stop.is_set():
         began = time.monotonic()
-        await membership()
+        await serve()
         if time.monotonic() - began > lease:
             backoff.reset()
         if not stop.is_set():
             await asyncio.sleep(backoff.pause())
 
 
-async def tolerant[T](logger: logging.Logger, what: str, step: Awaitable[T]) -> T | None:
-    """Awaits a step of a recurring task, and returns its result.
+async def tolerant[T](logger: logging.Logger, what: str, action: Awaitable[T]) -> T | None:
+    """Awaits one action of a recurring task, and returns its result.
 
     If the store or the broker is unreachable, or the store rejects a statement, logs a warning and returns None. The
     caller tries again in its next round.
     """
     try:
-        return await step
+        return await action
     except (Unreachable, StoreFault) as error:
         logger.warning("%s: %s", what, error)
         return None

@@ -20,20 +20,20 @@ lazy from rota.sched.store.protocol import AsyncStoreConnection, Store
 log = logging.getLogger(__name__)
 
 PAGE = 1000
-"""The most signals that one step of the scan reads."""
+"""The most signals that one page of the scan has."""
 BUSY_SECONDS, PAGE_SECONDS, SCAN_SECONDS = 0.03, 0.2, 1.0
-"""The pause after a step that has found a job with a worker or a message, after any other page, and after a whole scan."""
+"""The pause after a page with a job that has a worker or a message, after any other page, and after a whole scan."""
 
 
 class Scanned(NamedTuple):
-    """The job after which the scan continues, whether a step has passed signals on, and whether it has found a busy job."""
+    """The job after which the scan continues, whether signals were passed on, and whether the page had a busy job."""
 
     after: str | None = None
     passed: bool = False
     busy: bool = False
 
 
-async def step(store: Store, connection: AsyncStoreConnection, after: str | None) -> Scanned:
+async def scan_page(store: Store, connection: AsyncStoreConnection, after: str | None) -> Scanned:
     """Passes on the signals in one page."""
     rows = await connection.run(
         transaction(use_indexes=True, single=True, again=True, reads=True)(store.signalled_jobs)(after, PAGE)
@@ -57,7 +57,7 @@ async def scan(store: Store, connection: AsyncStoreConnection, pause: Callable[[
     while True:
         began, busy = time.monotonic(), False
         try:
-            after, _, busy = await step(store, connection, after)
+            after, _, busy = await scan_page(store, connection, after)
         except Exception as error:  # noqa: BLE001 - it must not stop claims
             log.warning("signals: %s", error)
             after = None

@@ -300,10 +300,10 @@ class Scheduler:
 
     async def _run_housekeeping(self) -> None:
         """Runs one round of housekeeping, on its own connection, so that its lock waits do not delay claims."""
-        work = self._store.run_housekeeping(
+        housekeeping = self._store.run_housekeeping(
             self._housekeeping_connection, self._settings.history_keep, self._drop_queues
         )
-        for line in await tolerant(log, "housekeeping", work) or ():
+        for line in await tolerant(log, "housekeeping", housekeeping) or ():
             log.info(line)
         await tolerant(log, "housekeeping", self._defaults.check())
 

@@ -80,10 +80,10 @@ class SimulatedScheduler:
 
     def _pass_signals_on(self) -> bool:
         """Starts jobs for the signals that ended jobs have left. Returns whether it has passed on any."""
-        step = _finish(left_signals.step(self._store, self._connection, None))
-        while step.after and not step.passed:
-            step = _finish(left_signals.step(self._store, self._connection, step.after))
-        return step.passed
+        page = _finish(left_signals.scan_page(self._store, self._connection, None))
+        while page.after and not page.passed:
+            page = _finish(left_signals.scan_page(self._store, self._connection, page.after))
+        return page.passed
 
     def beat(self) -> None:
         self._run(self._store.beat(self.node, watermarks(self.scheduling, self.node)))

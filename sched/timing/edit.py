@@ -138,33 +138,32 @@ class Amended:
     switch: Switch | None = None
 
 
-def amend(old: Schedule | None, new: Schedule, job_id: str, place: TimingState, now: datetime) -> Amended:
+def amend(old: Schedule | None, new: Schedule, job_id: str, state: TimingState, now: datetime) -> Amended:
     """Plans a change of a job's schedule at `now`.
 
     old: the old schedule. None if it cannot be computed any more.
-    place: the state of the job.
 
     Raises Exhausted if the new schedule has no tick, or if the job has already used up the new `max_runs`.
     """
     if old is not None and all(getattr(old, name) == getattr(new, name) for name in RULES):
-        due = _due_again(old, new, job_id, place, now)
-        return Amended(Advance((), (), place.cursor, due, place.missed), left=_left(new, place.runs))
-    settled, ready = _settle(old, job_id, place, now)
+        due = _due_again(old, new, job_id, state, now)
+        return Amended(Advance((), (), state.cursor, due, state.missed), left=_left(new, state.runs))
+    settled, ready = _settle(old, job_id, state, now)
     # If the clock was set back, a tick that was claimed before must not run again.
-    after = max(now, place.since, (old and place.passed(old)) or now)
+    after = max(now, state.since, (old and state.passed(old)) or now)
     in_phase = old is not None and old.every is not None and new.every is not None
-    anchor = place.nominal(old, place.cursor).astimezone(UTC) if old and in_phase else after
+    anchor = state.nominal(old, state.cursor).astimezone(UTC) if old and in_phase else after
     skipped: list[Skipped] = []
     if old is None:
         switch = Switch(local(new, _first(new, after, anchor)))
     else:
-        ran = place.nominal(old, settled.runs[-1].at) if settled.runs else None if settled.skipped else place.ran(old)
-        skipped, switch = _Move(old, new, place, after, anchor).switch(ran)
+        ran = state.nominal(old, settled.runs[-1].at) if settled.runs else None if settled.skipped else state.ran(old)
+        skipped, switch = _Move(old, new, state, after, anchor).switch(ran)
     first = switch.first.astimezone(UTC)
     settled = replace(
         settled, skipped=(*settled.skipped, *skipped), next=first, due=due_time(new, job_id, first, first)
     )
-    return Amended(settled, ready, _left(new, place.runs + len(settled.runs)), switch)
+    return Amended(settled, ready, _left(new, state.runs + len(settled.runs)), switch)
 
 
 class _Move(NamedTuple):
@@ -172,40 +171,40 @@ class _Move(NamedTuple):
 
     old: Schedule
     new: Schedule
-    place: TimingState
+    state: TimingState
     after: datetime
     anchor: datetime
 
     def switch(self, ran: datetime | None) -> tuple[list[Skipped], Switch]:
         """Returns the new ticks that are skipped, and where the job goes on. `ran` is its latest run, in local time."""
-        old, new, place, after, anchor = self
+        old, new, state, after, anchor = self
         period = period_of(new, after)
         if period is None or period != period_of(old, after):
-            return [], Switch(local(new, _first(new, after, anchor)), ran, after, place.cursor)
+            return [], Switch(local(new, _first(new, after, anchor)), ran, after, state.cursor)
         if pending := self._staying(period, ran):
-            return [], Switch(pending, ran, after, place.cursor)
+            return [], Switch(pending, ran, after, state.cursor)
         skipped, coming = [], _first(new, after, anchor)
         while ran and period.is_covered(_nominal(new, coming), by=ran):
             skipped += [Skipped(coming, coming, 1, "edit", f"its {period.name} has had its run, at {rfc3339(ran)}")]
             coming = _first(new, coming, anchor)
         # A missed tick that has moved to the coming one is no gap for a backfill.
-        last = Backlog(old, place.cursor, after).last() if place.cursor <= after else place.passed(old)
-        moved = last is not None and period.has_both(place.nominal(old, last), _nominal(new, coming))
+        last = Backlog(old, state.cursor, after).last() if state.cursor <= after else state.passed(old)
+        moved = last is not None and period.has_both(state.nominal(old, last), _nominal(new, coming))
         until = last - timedelta.resolution if last and moved else after
-        return skipped, Switch(local(new, coming), ran, until, place.cursor)
+        return skipped, Switch(local(new, coming), ran, until, state.cursor)
 
     def _staying(self, period: Period, ran: datetime | None) -> datetime | None:
         """The next tick of the old times, in local time, if the new time in its period has passed."""
-        old, new, place, after, anchor = self
+        old, new, state, after, anchor = self
         following = partial(next_tick, new, anchor=anchor)
-        pending = place.cursor if place.cursor > after else next_tick(old, after, place.cursor)
+        pending = state.cursor if state.cursor > after else next_tick(old, after, state.cursor)
         passed, coming = previous(following, after + timedelta.resolution), following(after)
         if pending is None or passed is None or (coming and coming <= pending):
             return None
-        named = place.nominal(old, pending)
+        named = state.nominal(old, pending)
         has_run = ran is not None and period.is_covered(named, by=ran)
         stays = named <= (new.end or named) and period.has_both(named, _nominal(new, passed)) and not has_run
-        return place.local(old, pending) if stays else None
+        return state.local(old, pending) if stays else None
 
 
 def _nominal(schedule: Schedule, tick: datetime) -> datetime:
@@ -230,39 +229,39 @@ def _left(schedule: Schedule, runs: int) -> int | None:
     return schedule.max_runs - runs
 
 
-def _due_again(old: Schedule, new: Schedule, job_id: str, place: TimingState, now: datetime) -> datetime:
+def _due_again(old: Schedule, new: Schedule, job_id: str, state: TimingState, now: datetime) -> datetime:
     """Returns when the cursor is due with the new jitter. A tick that is already due stays due."""
-    if old.jitter == new.jitter or place.due <= now:
-        return place.due
-    return due_time(new, job_id, place.cursor, place.cursor)
+    if old.jitter == new.jitter or state.due <= now:
+        return state.due
+    return due_time(new, job_id, state.cursor, state.cursor)
 
 
 def _settle(
-    old: Schedule | None, job_id: str, place: TimingState, now: datetime
+    old: Schedule | None, job_id: str, state: TimingState, now: datetime
 ) -> tuple[Advance, tuple[datetime, ...]]:
     """Settles the ticks up to now. Returns the plan, which does not have the new cursor yet, and the due time of each run."""
-    if place.cursor > now:
-        return Advance((), (), None, None, place.missed), ()
+    if state.cursor > now:
+        return Advance((), (), None, None, state.missed), ()
     if old is None:
-        skipped = Skipped(place.cursor, place.cursor, 1, "edit", "its schedule could not be computed")
-    elif place.paused:
+        skipped = Skipped(state.cursor, state.cursor, 1, "edit", "its schedule could not be computed")
+    elif state.paused:
         backlog = Backlog(
-            old, place.cursor, now if old.end is None or old.rolls else max(place.cursor, min(now, old.end))
+            old, state.cursor, now if old.end is None or old.rolls else max(state.cursor, min(now, old.end))
         )
         why = "the job was paused when its schedule changed"
         skipped = Skipped(backlog.cursor, backlog.last(), backlog.count(), "edit", why)
     else:
-        return _claimed(old, job_id, place, now)
-    return Advance((), (skipped,), None, None, sum_missed(place.missed, skipped.count)), ()
+        return _claimed(old, job_id, state, now)
+    return Advance((), (skipped,), None, None, sum_missed(state.missed, skipped.count)), ()
 
 
-def _claimed(old: Schedule, job_id: str, place: TimingState, now: datetime) -> tuple[Advance, tuple[datetime, ...]]:
+def _claimed(old: Schedule, job_id: str, state: TimingState, now: datetime) -> tuple[Advance, tuple[datetime, ...]]:
     """Settles ticks as claims just before the change would do, and adds a tick that is still waiting for its jitter."""
-    left, missed = old.max_runs and old.max_runs - place.runs, place.missed
-    plan = advance_all(old, job_id, place.cursor, place.due, now, live=place.live, left=left, missed=missed)
-    runs = tuple(run for run in plan.runs if not ran_early(run.at, place.ahead))
+    left, missed = old.max_runs and old.max_runs - state.runs, state.missed
+    plan = advance_all(old, job_id, state.cursor, state.due, now, live=state.live, left=left, missed=missed)
+    runs = tuple(run for run in plan.runs if not ran_early(run.at, state.ahead))
     ready, missed = (now,) * len(runs), plan.missed
-    if plan.next is not None and plan.due is not None and plan.next <= now and not ran_early(plan.next, place.ahead):
+    if plan.next is not None and plan.due is not None and plan.next <= now and not ran_early(plan.next, state.ahead):
         # This tick is due only when its jitter ends, and the current runs may have ended by then. So the overlap policy
         # does not skip it, and it waits for those runs.
         runs, ready, missed = (*runs, new_run(old, plan.next, missed)), (*ready, plan.due), 0

@@ -21,7 +21,15 @@ from rota.sched.base.chance import CHANCE, Chance
 from rota.sched.model.limits import JOB, StoredLimit, rules_text
 from rota.sched.model.limits.circuit import KEY_ROW, LEVELS, Circuit
 from rota.sched.model.limits.gauge import NEXT, SLACK, Gauge, measure, wait_of
-from rota.sched.model.limits.groups import HeldGroup, Slot, gates_in, queue_in, rotation_gate, rotation_place, shared_in
+from rota.sched.model.limits.groups import (
+    HeldGroup,
+    Slot,
+    gates_in,
+    queue_in,
+    rotation_gate,
+    rotation_position,
+    shared_in,
+)
 from rota.sched.model.limits.hours import closure_fields, has_hours
 from rota.sched.model.limits.pace import rates_of
 
@@ -62,7 +70,7 @@ class LineName(NamedTuple):
     queue: str = ""
 
     @property
-    def turn(self) -> str:
+    def key_entry(self) -> str:
         """The entry in the limit's state with the key of the latest start, and the rest of its share of the round."""
         return f"turn {self.queue}".rstrip()
 
@@ -131,13 +139,13 @@ class _Line:
     once: there is only one round.
     """
 
-    def __init__(self, turns: Iterable[Sequence[HeldGroup]], left: int = 0, *, once: bool = False) -> None:
-        self._turns = deque(sorted(groups, key=lambda group: group.since) for groups in turns)
+    def __init__(self, keys: Iterable[Sequence[HeldGroup]], left: int = 0, *, once: bool = False) -> None:
+        self._keys = deque(sorted(groups, key=lambda group: group.since) for groups in keys)
         self.left, self._once = left, once
         self.last: HeldGroup | None = None
         """The group of the latest start. Its key has `self.left` more starts in this round."""
         self._rest, self.starts = left, 0
-        tops = [(max(group.priority for group in groups), groups) for groups in self._turns]
+        tops = [(max(group.priority for group in groups), groups) for groups in self._keys]
         lowest = min((top for top, _ in tops), default=0)
         self._urgent = [(top, groups) for top, groups in tops if top > lowest]
         """The keys that may start runs ahead of the rotation, each with its highest priority."""
@@ -145,12 +153,12 @@ class _Line:
     def next(self, made: _Plan, name: LineName) -> HeldGroup | None:
         """The group whose run starts next. None if no group has room."""
         line = ("line", *name)
-        group = (None if made.starts[line] % 2 else self._out_of_turn(made)) or self._in_turn(made)
+        group = (None if made.starts[line] % 2 else self._next_urgent(made)) or self._next_in_rotation(made)
         if group:
             made.count(line, urgent=bool(self._urgent))
         return group
 
-    def _out_of_turn(self, made: _Plan) -> HeldGroup | None:
+    def _next_urgent(self, made: _Plan) -> HeldGroup | None:
         """Of the keys with the most urgent runs, the one that has started the fewest is next."""
         self._urgent.sort(key=lambda each: (-each[0], made.starts[rotation_gate(each[1][0].limit_group)]))
         while self._urgent:
@@ -160,18 +168,18 @@ class _Line:
             del self._urgent[0]
         return None
 
-    def _in_turn(self, made: _Plan) -> HeldGroup | None:
-        while self._turns:
-            if group := made.choose(self._turns[0]):
+    def _next_in_rotation(self, made: _Plan) -> HeldGroup | None:
+        while self._keys:
+            if group := made.choose(self._keys[0]):
                 name, key = rotation_gate(group.limit_group)
                 self.left = self._rest = (self._rest or made.gauges[name].rules(key).get("weight", 1)) - 1
                 if not self._rest:
-                    self._turns.rotate(-1)
+                    self._keys.rotate(-1)
                     if self._once:
-                        self._turns.pop()
+                        self._keys.pop()
                 self.last, self.starts = group, self.starts + 1
                 return group
-            self._turns.popleft()  # no slot becomes free during a plan
+            self._keys.popleft()  # no slot becomes free during a plan
             self._rest = 0
         return None
 
@@ -195,17 +203,17 @@ def _by[T](groups: Iterable[HeldGroup], part: Callable[[str], T]) -> dict[T, lis
 
 def _whole_line(gauge: Gauge, name: LineName, groups: Sequence[HeldGroup]) -> _Line:
     """Returns the line of a limit whose groups are all known. It continues where the previous plan stopped."""
-    by_key = _by(groups, lambda limits: rotation_gate(limits)[1])
-    last, left = gauge.state.get(name.turn, ["", 0])
+    by_key = _by(groups, lambda limit_group: rotation_gate(limit_group)[1])
+    last, left = gauge.state.get(name.key_entry, ["", 0])
     keys = sorted(by_key)
     first = next((n for n, key in enumerate(keys) if key > last or (key == last and left)), 0)
     return _Line((by_key[key] for key in keys[first:] + keys[:first]), left if keys[first] == last else 0)
 
 
 def _window_line(gauge: Gauge | None, window: Window) -> _Line:
-    turns = _by(window.groups, rotation_place)
-    place, left = gauge.state.get(window.name.place, ["", 0]) if gauge else ("", 0)
-    return _Line(turns.values(), left if next(iter(turns), None) == place else 0, once=True)
+    by_position = _by(window.groups, rotation_position)
+    position, left = gauge.state.get(window.name.place, ["", 0]) if gauge else ("", 0)
+    return _Line(by_position.values(), left if next(iter(by_position), None) == position else 0, once=True)
 
 
 class _Plan:
@@ -269,7 +277,7 @@ class _Plan:
         """Whether the limit of a group's handler or queue has no room for any key."""
         return any(self.gauges[name].wait(group.queue, None) for name in shared_in(group.limit_group))
 
-    def states(self, limits: Mapping[str, StoredLimit], turns: States) -> States:
+    def states(self, limits: Mapping[str, StoredLimit], rotations: States) -> States:
         """Ends the plan, and returns the states that have changed. `rotations` says where each round-robin goes on."""
         keys: defaultdict[str, set[str]] = defaultdict(set)
         for group in +self.held:
@@ -277,7 +285,7 @@ class _Plan:
                 keys[name].add(key)
         states: dict[str, dict[str, Any]] = {}
         for name, gauge in self.gauges.items():
-            gauge.state.update(turns.get(name, {}))
+            gauge.state.update(rotations.get(name, {}))
             gauge.settle(keys[name])
             states |= gauge.states()
         return {name: state for name, state in states.items() if name in limits and state != limits[name].state}
@@ -309,28 +317,29 @@ def plan(  # noqa: PLR0913 - all that the store has read
     ready = {each.name for each in windows if not all(wait_of(gauges, group) for group in each.groups)}
     made.serve([*whole.items(), *parts.items()], most, weights, chance)
     poor = [each for each in windows if parts[each.name].starts < each.enough]
-    made.serve([(each.name, _Line(_by(each.spare, rotation_place).values())) for each in poor], most, weights, chance)
+    made.serve(
+        [(each.name, _Line(_by(each.spare, rotation_position).values())) for each in poor], most, weights, chance
+    )
 
-    turns: defaultdict[str, dict[str, Any]] = defaultdict(dict)
+    rotations: defaultdict[str, dict[str, Any]] = defaultdict(dict)
     for name, line in (*parts.items(), *whole.items()):
-        if line.last and (turn := rotation_gate(line.last.limit_group))[0] == name.limit:
-            turns[name.limit][name.turn] = [turn[1], line.left]
+        if line.last and (gate := rotation_gate(line.last.limit_group))[0] == name.limit:
+            rotations[name.limit][name.key_entry] = [gate[1], line.left]
     stops: dict[LineName, str | None] = {name: None for name in ready if not parts[name].last}
     for window in windows:
         line = parts[window.name]
         if line.last:
-            place = rotation_place(line.last.limit_group) + (
-                "" if line.left else "~"
-            )  # "~" sorts after all groups of the turn
-            turns[window.name.limit][window.name.place] = [place, line.left]
+            # "~" sorts after all groups of the key.
+            position = rotation_position(line.last.limit_group) + ("" if line.left else "~")
+            rotations[window.name.limit][window.name.place] = [position, line.left]
             if made.take.total() >= most or any(made.full(group) for group in window.groups):
-                stops[window.name] = place
+                stops[window.name] = position
 
     def recount(started: Mapping[HeldGroup, int]) -> States:
         again = _Plan(measure(limits, slots, every, now), every)
         for group in Counter(started).elements():
             again.start(group)
-        return again.states(limits, turns)
+        return again.states(limits, rotations)
 
     cut_short = 0 < most <= made.take.total() or any(n == len(group.costs) for group, n in made.take.items())
     soonest = 0.0 if cut_short else min((wait_of(gauges, group) for group in +made.held), default=math.inf)
@@ -343,7 +352,9 @@ def plan(  # noqa: PLR0913 - all that the store has read
         for it in made.take
         if timed and (rates_of(limits, it.limit_group) or has_hours(limits, it.limit_group))
     ]
-    return Admission(made.take, made.states(limits, turns), wait, soonest, probes, stops, recount, paced, made.starts)
+    return Admission(
+        made.take, made.states(limits, rotations), wait, soonest, probes, stops, recount, paced, made.starts
+    )
 
 
 # For people.

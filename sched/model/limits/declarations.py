@@ -21,7 +21,7 @@ from rota.sched.model.names import LATELY, Announced, HandlerRow
 from rota.sched.model.policy import given
 
 JOINING = timedelta(seconds=10)
-"""The time that a worker may need from announcing its handlers until it has registered as a member."""
+"""The time that a worker may need from announcing its handlers until it has joined the cluster."""
 
 Rules = dict[str, Any]
 
@@ -36,14 +36,18 @@ class Declaration(NamedTuple):
 
     limit: its name and rules, or None if the handler has no limit.
     since: when it was first declared.
-    members: the ids of the workers that declare it. None if the announcement did not name its worker.
+    workers: the ids of the workers that declare it. None if the announcement did not name its worker.
     on_dead: it also has the `on_cancel` (`Handler.options`), to which the same rules apply.
     """
 
     limit: Rules | None
     since: str
-    members: list[int] | None
+    workers: list[int] | None
     on_dead: Rules | None = None
+
+    def to_json(self) -> dict[str, Any]:
+        """The stored form, which has the workers under the key "members"."""
+        return {"limit": self.limit, "since": self.since, "members": self.workers, "on_dead": self.on_dead}
 
 
 def declarations(row: Announced) -> list[Declaration]:
@@ -62,7 +66,7 @@ def with_declarations(options: Mapping[str, Any], found: Sequence[Declaration]) 
     """
     on_dead = {whose: to for each in sorted(found, key=_age) for whose, to in (each.on_dead or {}).items()}
     others = {name: value for name, value in options.items() if name != "on_dead"}
-    return {"options": others | given({"on_dead": on_dead or None}), "declarations": [each._asdict() for each in found]}
+    return {"options": others | given({"on_dead": on_dead or None}), "declarations": [each.to_json() for each in found]}
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +85,7 @@ class Fleet:
 
     @classmethod
     def of(cls, rows: Iterable[Announced], workers: Collection[int], now: datetime) -> Fleet:
-        known = {member for row in rows for each in declarations(row) for member in each.members or ()}
+        known = {worker for row in rows for each in declarations(row) for worker in each.workers or ()}
         return cls(now, set(workers), not known.issuperset(workers))
 
     def live(self, found: Iterable[Declaration]) -> list[Declaration]:
@@ -90,7 +94,7 @@ class Fleet:
         return [
             each
             for each in found
-            if (each.since > since if each.members is None else any(one in self.workers for one in each.members))
+            if (each.since > since if each.workers is None else any(one in self.workers for one in each.workers))
         ]
 
     def in_force(self, row: Announced) -> list[Declaration]:
@@ -99,30 +103,30 @@ class Fleet:
         return self.live(found) or found
 
 
-def declare(handler: HandlerRow, row: Announced | None, members: list[int] | None, fleet: Fleet) -> HandlerRow:
-    """Returns a handler with the declarations that its row has after an announcement by `members`.
+def declare(handler: HandlerRow, row: Announced | None, workers: list[int] | None, fleet: Fleet) -> HandlerRow:
+    """Returns a handler with the declarations that its row has after an announcement by `workers`.
 
-    With `members=None`, the announcement replaces any earlier one that named no worker. An empty list means that the
-    worker has not registered as a member yet.
+    With `workers=None`, the announcement replaces any earlier one that named no worker. An empty list means that the
+    worker has not joined the cluster yet.
     """
-    new = Declaration(handler.options.get("limit"), rfc3339(fleet.now), members, handler.options.get("on_dead"))
+    new = Declaration(handler.options.get("limit"), rfc3339(fleet.now), workers, handler.options.get("on_dead"))
     others = []
     for each in fleet.live(declarations(row) if row else ()):
-        if each.members is None:
-            others += [] if members is None else [each]
+        if each.workers is None:
+            others += [] if workers is None else [each]
             continue
-        rest = [one for one in each.members if one in fleet.workers and one not in (members or ())]
-        if members is not None and (each.limit, each.on_dead) == (new.limit, new.on_dead):
-            new = each._replace(members=sorted([*rest, *members]))
+        rest = [one for one in each.workers if one in fleet.workers and one not in (workers or ())]
+        if workers is not None and (each.limit, each.on_dead) == (new.limit, new.on_dead):
+            new = each._replace(workers=sorted([*rest, *workers]))
         elif rest:
-            others.append(each._replace(members=rest))
+            others.append(each._replace(workers=rest))
     return replace(handler, **with_declarations(handler.options, [*others, new]))
 
 
 def refuse_rivals(
     handlers: Sequence[HandlerRow],
     queues: Collection[str],
-    members: Collection[int],
+    workers: Collection[int],
     rows: Sequence[Announced],
     fleet: Fleet,
 ) -> None:
@@ -130,9 +134,9 @@ def refuse_rivals(
 
     A job names only its handler and its queue. So no app may serve the queue of another app's handler of the same name.
     """
-    named = [(row, {one for each in declarations(row) for one in each.members or ()}) for row in rows]
+    named = [(row, {one for each in declarations(row) for one in each.workers or ()}) for row in rows]
     mine = {each.name: each for each in handlers}
-    if any(row.name in mine and row.app == mine[row.name].app and not ids.isdisjoint(members) for row, ids in named):
+    if any(row.name in mine and row.app == mine[row.name].app and not ids.isdisjoint(workers) for row, ids in named):
         return  # this worker only repeats its announcement
     live = [row for row, ids in named if not ids.isdisjoint(fleet.workers)]
     for rival in live:
@@ -219,7 +223,7 @@ def _rules(made: Sequence[tuple[Announced, Declaration]], fleet: Fleet) -> Rules
 
 
 def _age(each: Declaration) -> tuple[bool, str, str]:
-    return each.members is not None, each.since, str(each.limit)
+    return each.workers is not None, each.since, str(each.limit)
 
 
 def _deciding(made: Sequence[tuple[Announced, Declaration]], fleet: Fleet) -> list[Rules]:
@@ -227,8 +231,8 @@ def _deciding(made: Sequence[tuple[Announced, Declaration]], fleet: Fleet) -> li
     live = [(row.app, each) for row, each in made if fleet.live([each])]
     # A declaration that names no worker may be for a handler that the app has since dropped. So of these, only the
     # latest one of each app counts.
-    last = {app: each for app, each in sorted(live, key=lambda pair: pair[1].since) if each.members is None}
-    found = [*last.values(), *(each for _, each in live if each.members is not None)]
+    last = {app: each for app, each in sorted(live, key=lambda pair: pair[1].since) if each.workers is None}
+    found = [*last.values(), *(each for _, each in live if each.workers is not None)]
     if not found:
         latest = max(row.seen_at for row, _ in made)
         found = [each for row, each in made if row.seen_at == latest]

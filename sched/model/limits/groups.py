@@ -98,7 +98,7 @@ def place_of(limit_group: str) -> str:
 
 
 @lru_cache(maxsize=20_000)
-def rotation_place(limit_group: str) -> str:
+def rotation_position(limit_group: str) -> str:
     """Returns the prefix of `place_of` that ends with the `rotation_gate`. Groups with this prefix rotate as one."""
-    gates, turn = gates_in(limit_group), rotation_gate(limit_group)
-    return json.dumps(gates[: gates.index(turn) + 1], ensure_ascii=False)[1:-1] if turn[1] else place_of(limit_group)
+    gates, gate = gates_in(limit_group), rotation_gate(limit_group)
+    return json.dumps(gates[: gates.index(gate) + 1], ensure_ascii=False)[1:-1] if gate[1] else place_of(limit_group)

@@ -59,8 +59,8 @@ def pauses_at_once(run: Mapping[str, Any]) -> bool:
 
 def paused(run: Mapping[str, Any]) -> HeldRun:
     """Returns the columns that pause a run. A held run needs a gate, so one without limits gets that of its own job."""
-    limits = run["limits"] or [run["queue"], [JOB + run["job_id"], ""]]
-    return HeldRun(run["scheduled_for"], json.dumps(limits, ensure_ascii=False))
+    limit_group = run["limits"] or [run["queue"], [JOB + run["job_id"], ""]]
+    return HeldRun(run["scheduled_for"], json.dumps(limit_group, ensure_ascii=False))
 
 
 def resumed(run: Mapping[str, Any]) -> HeldRun:
