@@ -77,12 +77,12 @@ def _models(value: Any, dumped: Any) -> Iterator[tuple[Any, dict[str, Any]]]:
         return
     if isinstance(dumped, dict) and has_fields(value) and hasattr(value, "model_fields_set"):
         yield value, dumped
-    for part, step in members(value, dumped):
+    for part, step in dumped_parts(value, dumped):
         if isinstance(dumped[step], dict | list):
             yield from _models(part, dumped[step])
 
 
-def members(value: Any, dumped: Any) -> Iterable[tuple[Any, Any]]:
+def dumped_parts(value: Any, dumped: Any) -> Iterable[tuple[Any, Any]]:
     """The fields or items of a value, each with its key or index in `dumped`, the JSON of the value."""
     if isinstance(dumped, dict) and has_fields(value):
         return [(getattr(value, name, None), key) for name, key in _keys(value, dumped).items()]
@@ -176,7 +176,7 @@ class Converter:
     def check(self, given: Any, dumped: Any, path: str, reader: str = "the handler") -> None:
         """Raises UsageError if `reader` could not load `dumped`, or would load another value than the given one.
 
-        For example, the members of a union can have the same JSON.
+        For example, the alternatives of a union can have the same JSON.
         """
         loaded = self._validated(loads(json.dumps(dumped)), path)
         if not (same(given, loaded) or self._spells(given, dumped, loaded)):

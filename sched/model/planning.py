@@ -1,9 +1,7 @@
 """Plans the ticks of schedules that are due: which of them become runs, and when each schedule is due next. Pure.
 
-A store locks the rows of due schedules, adds each to a `TickPlan`, and then applies the plan. A *zone mark* records the
-time zone rules with which a tick was computed, so that a scheduler notices when the rules change. A *backfilled* run
-makes up for a missed tick, at a user's request. A *held* run waits in the store, for a limit or for earlier runs of its
-job.
+A store locks the rows of due schedules, adds each to a `TickPlan`, and then applies the plan. With each next tick, the
+plan records the time zone rules that computed it (`zone_mark`), so that a scheduler notices when the rules change.
 """
 
 import json
@@ -112,15 +110,15 @@ class Due(NamedTuple):
 
 
 class Beside(NamedTuple):
-    """Marks a schedule that has live backfilled runs. Its regular runs take turns with them.
+    """Marks a schedule that has live backfilled runs. Its regular runs alternate with them.
 
-    A tick waits only for the backfilled run that *has the turn*: it is published, has begun, or was given the turn. A
-    tick that finds a regular run alive gives the turn to the first backfilled run. Otherwise a schedule whose runs
-    outlast its interval would never let one start.
+    A tick waits only for the backfilled run that goes next: one that is published, has begun, or was promoted. A tick
+    that finds a regular run alive promotes the first backfilled run. Otherwise a schedule whose runs outlast its
+    interval would never let one start.
 
     since: when the oldest of its regular live runs was claimed, or stopped being held. None if all of them are held, or
         there are none. For a sleeping run it is the tick, because the run's claim time is set to its wake-up time.
-    goes_next: one of the backfilled runs has the turn.
+    goes_next: one of the backfilled runs goes next.
     """
 
     since: datetime | None
@@ -181,9 +179,9 @@ class TickPlan:
     """The plan for a batch of due schedules. Depends only on the rows and on the store's time `now`.
 
     over: the schedules that have ended.
-    held: the schedules that are not claimed again until their regular runs, and the backfilled run that has the turn, have
-        ended.
-    yielding: the schedules whose first held backfilled run gets the turn.
+    held: the schedules that their overlap policy blocks. No scheduler claims them again until their regular runs, and
+        the backfilled run that goes next, have ended.
+    yielding: the schedules whose first held backfilled run is promoted.
     replaced: the jobs whose live runs have to be cancelled, each with the tick that replaces them.
     broken: the jobs whose schedule cannot be computed, each with the reason.
     """
@@ -248,38 +246,38 @@ class TickPlan:
             return
         if beside and schedule.overlap == "skip" and not skips_late(schedule):
             live = live if beside.blocks(schedule, cursor, live, self.now, due.missed) else 0
-        step = advance(schedule, due.job_id, cursor, self.now, live=live, left=due.left, missed=due.missed)
-        if step.runs and step.runs[0].at == cursor and (nominal := kept_from(schedule, cursor, due.zone_data)):
-            step = replace(step, runs=(step.runs[0]._replace(nominal=nominal), *step.runs[1:]))
+        plan = advance(schedule, due.job_id, cursor, self.now, live=live, left=due.left, missed=due.missed)
+        if plan.runs and plan.runs[0].at == cursor and (nominal := kept_from(schedule, cursor, due.zone_data)):
+            plan = replace(plan, runs=(plan.runs[0]._replace(nominal=nominal), *plan.runs[1:]))
         if due.ahead:
             last = due.ahead[1]
-            step = replace(step, runs=tuple(run for run in step.runs if not ran_early(run.at, due.ahead)))
-            if step.next is not None and ran_early(step.next, due.ahead):
-                step = replace(step, next=last, due=due_time(schedule, due.job_id, last, cursor))
-        if live and step.runs and beside and not beside.goes_next:
+            plan = replace(plan, runs=tuple(run for run in plan.runs if not ran_early(run.at, due.ahead)))
+            if plan.next is not None and ran_early(plan.next, due.ahead):
+                plan = replace(plan, next=last, due=due_time(schedule, due.job_id, last, cursor))
+        if live and plan.runs and beside and not beside.goes_next:
             self.yielding.append(due.job_id)
-        if live and step.runs and schedule.overlap in {"wait", "cancel_other"}:
+        if live and plan.runs and schedule.overlap in {"wait", "cancel_other"}:
             self.held.append(due.job_id)
             if schedule.overlap == "cancel_other":
                 self.replaced.append((due.job_id, cursor))
             return
-        self.take(due.job_id, step, schedule, step.fire if beside else ())
+        self.take(due.job_id, plan, schedule, plan.fire if beside else ())
 
-    def take(self, job_id: str, step: Advance, schedule: Schedule, waiting: Sequence[datetime] = ()) -> None:
+    def take(self, job_id: str, plan: Advance, schedule: Schedule, waiting: Sequence[datetime] = ()) -> None:
         """Adds the plan for one job. Adds nothing if computing the zone mark of its next tick raises.
 
         waiting: the ticks that become held runs.
         """
-        mark = None if step.next is None else zone_mark(schedule, step.next)
+        mark = None if plan.next is None else zone_mark(schedule, plan.next)
         self.fired += [
-            Fire(job_id, at, catchup, missed, at in waiting, len(step.runs) > 1, nominal)
-            for at, catchup, missed, nominal in step.runs
+            Fire(job_id, at, catchup, missed, at in waiting, len(plan.runs) > 1, nominal)
+            for at, catchup, missed, nominal in plan.runs
         ]
-        self.skipped += [Skip(job_id, each.first, each.text()) for each in step.skipped]
-        if step.next is None or step.due is None:
+        self.skipped += [Skip(job_id, each.first, each.text()) for each in plan.skipped]
+        if plan.next is None or plan.due is None:
             self.over.append(job_id)
         else:
-            self.moved.append(Move(job_id, step.next, step.due, len(step.runs), step.missed, mark))
+            self.moved.append(Move(job_id, plan.next, plan.due, len(plan.runs), plan.missed, mark))
 
 
 def retimed(job: Any, now: str, ran: Sequence[str], *, back: bool, calendar: Calendar | None = None) -> dict[str, Any]:

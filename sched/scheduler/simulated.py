@@ -1,4 +1,4 @@
-"""A scheduler for `rota.testing`, without a process, broker or clock of its own. The test calls each step itself."""
+"""A scheduler for `rota.testing`, without a process, broker or clock of its own. The test calls its methods itself."""
 
 from collections.abc import Coroutine, Sequence
 from dataclasses import dataclass
@@ -25,7 +25,7 @@ DEFAULTS = Settings()
 
 @dataclass(frozen=True, slots=True)
 class _DirectConnection:
-    """An asyncio connection that runs transactions on a synchronous client. Its coroutines never wait, so they need no event loop."""
+    """An async connection on top of a synchronous client. Its coroutines never wait, so they need no event loop."""
 
     client: Client
 
@@ -80,10 +80,10 @@ class SimulatedScheduler:
 
     def _pass_signals_on(self) -> bool:
         """Starts jobs for the signals that ended jobs have left. Returns whether it has passed on any."""
-        step = _finish(left_signals.step(self._store, self._connection, None))
-        while step.after and not step.passed:
-            step = _finish(left_signals.step(self._store, self._connection, step.after))
-        return step.passed
+        page = _finish(left_signals.scan_page(self._store, self._connection, None))
+        while page.after and not page.passed:
+            page = _finish(left_signals.scan_page(self._store, self._connection, page.after))
+        return page.passed
 
     def beat(self) -> None:
         self._run(self._store.beat(self.node, watermarks(self.scheduling, self.node)))
