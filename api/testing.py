@@ -464,9 +464,8 @@ class Sandbox:
         variables = copy_context()
         for variable, value in self._set_by_hooks.items():
             variables.run(variable.set, value)
-        attempt.execution.variables = variables = StartVariables(
-            variables, lambda _, coroutine: self._await(coroutine)
-        ).copy()
+        variables = StartVariables(variables, lambda _, coroutine: self._await(coroutine)).copy()
+        attempt.execution.variables = variables
         return partial(variables.run, RunContext(attempt, self._pools, EndlessLease()).invoke)  # type: ignore[arg-type]
 
     def _await(self, coroutine: Coroutine[Any, Any, Any], variables: Variables | None = None) -> Any:

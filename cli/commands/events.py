@@ -47,7 +47,7 @@ def events(
     on: bool,
     off: bool,
     follow: bool,
-    **connections: Any,
+    **options: Any,
 ) -> None:
     """Show which events are on, switch them on or off, or follow them.
 
@@ -57,7 +57,7 @@ def events(
     if on + off + follow > 1 or ((queue or handler) and not follow):
         raise UsageError("give only one of --on, --off and --follow; --queue and --handler need --follow")
     try:
-        need_amqp(common.settings(**connections).with_broker().broker, "events")
+        need_amqp(common.settings(**options).with_broker().broker, "events")
     except UsageError as error:
         if on or follow:
             raise
@@ -80,16 +80,16 @@ def events(
         missing = ", ".join(name for name, state in states.items() if state == "off")
         remedy = " ".join(["rota events --on", *(types or [])])
         warning = f"switched off: {missing}; `{remedy}` switches them on" if missing else ""
-        asyncio.run(_follow(event_keys(types or [], queue, handler), warning, store=store, **connections))
+        asyncio.run(_follow(event_keys(types or [], queue, handler), warning, store=store, **options))
         return
     output.report(view._asdict())
     output.table(["EVENT", "STATE"], view.types.items(), "no events")
     output.say(waiting_text(view))
 
 
-async def _follow(keys: Sequence[str], warning: str, **connections: Any) -> None:
+async def _follow(keys: Sequence[str], warning: str, **options: Any) -> None:
     """Prints events until the process is interrupted. First prints the warning, if there is one."""
-    settings = common.settings("broker", **connections)
+    settings = common.settings("broker", **options)
     consumer = Consumer(settings.broker, "rota events", namespace=settings.namespace)
     received: asyncio.Queue[Delivery] = asyncio.Queue()
     await consumer.start(10)

@@ -41,7 +41,7 @@ CHOSEN = {
     },
     group=group,
 )
-def list_(reason: str | None, limit: int | None, *, body: bool, **connections: Any) -> None:
+def list_(reason: str | None, limit: int | None, *, body: bool, **options: Any) -> None:
     """List parked messages with their origin, time and reason.
 
     The oldest message comes first. A message without a time, which RabbitMQ has parked itself, has no fixed place.
@@ -54,7 +54,7 @@ def list_(reason: str | None, limit: int | None, *, body: bool, **connections: A
         **({"BODY": lambda row: mask_text(row["body"])} if body else {}),
     }
     empty = "no parked message has this reason" if reason else "nothing is parked"
-    output.listing(asyncio.run(_rows(connections, reason or "", limit or 100, body=body)), shown, empty)
+    output.listing(asyncio.run(_rows(options, reason or "", limit or 100, body=body)), shown, empty)
 
 
 @command("rota parked replay order-7", "rota parked replay --reason 'queue mail'", options=CHOSEN, group=group)
@@ -76,15 +76,13 @@ def drop(**which: Any) -> None:
     asyncio.run(_settle("dropped", **which))
 
 
-async def _settle(
-    done: str, ids: list[str] | None, reason: str | None, *, everything: bool, **connections: Any
-) -> None:
+async def _settle(done: str, ids: list[str] | None, reason: str | None, *, everything: bool, **options: Any) -> None:
     """Replays or drops the selected messages. Exits with code 1 if one was rejected or does not exist."""
     if (selectors := sum([bool(ids), bool(reason), everything])) != 1:
         why = "messages are selected in several ways" if selectors else "no messages selected"
         raise UsageError(f"{why}: give either ids, --reason TEXT, or --all")
     settled, missing, errors = 0, set(ids or []), list[tuple[str, str]]()
-    async with _messages(connections) as (publisher, messages):
+    async with _messages(options) as (publisher, messages):
         async for message, remove in messages:
             if message.id not in ids if ids else (reason or "") not in message.reason:
                 continue
@@ -107,9 +105,9 @@ async def _settle(
         output.say("no parked message matches")
 
 
-async def _rows(connections: dict[str, Any], reason: str, limit: int, *, body: bool) -> list[dict[str, Any]]:
+async def _rows(options: dict[str, Any], reason: str, limit: int, *, body: bool) -> list[dict[str, Any]]:
     rows: list[dict[str, Any]] = []
-    async with _messages(connections) as (_, messages):
+    async with _messages(options) as (_, messages):
         async for message, _ in messages:
             if reason in message.reason:
                 rows.append({**message.to_json(), **({"body": message.text} if body else {})})
@@ -120,12 +118,12 @@ async def _rows(connections: dict[str, Any], reason: str, limit: int, *, body: b
 
 @asynccontextmanager
 async def _messages(
-    connections: dict[str, Any],
+    options: dict[str, Any],
 ) -> AsyncIterator[tuple[Publisher, AsyncIterator[tuple[Parked, Callable[[], None]]]]]:
     """Opens a connection. Returns it with the parked messages, each with a function that removes it."""
-    settings = common.settings("broker", **connections)
+    settings = common.settings("broker", **options)
     if settings.broker == IN_STORE:
-        _refuse_other_broker(connections["store"])
+        _refuse_other_broker(options["store"])
     publisher = open_broker(settings.broker, settings.namespace, store=settings.store).publisher("rota parked")
     await publisher.start(10)
     try:

@@ -15,7 +15,7 @@ from functools import partial
 from typing import Any
 
 import typer
-from rota.cli.commands import scheduler_worker as nodes
+from rota.cli.commands import scheduler_worker
 from rota.cli.common import command, need_unix
 from rota.cli.options import flag, several, text
 from rota.cli.render import output
@@ -41,7 +41,7 @@ lazy from rota.workers.service import Worker, refuse_green_threads, run_worker
     options={
         "app": several("APP...", "The apps to run, each as a file or MODULE:app. Default: ROTA_APP."),
         "migrate": flag("--migrate", "Create or update the store's schema first."),
-        **nodes.WORKER,
+        **scheduler_worker.WORKER,
         "store": text("The store. Default: ROTA_STORE, or that of App(store=...).", "URL"),
     },
 )
@@ -58,14 +58,14 @@ def run(app: list[str] | None, queue: list[str] | None, **options: Any) -> None:
 
 def run_app(*, migrate: bool, on_start: Callable[[], object] = int, **options: Any) -> int:
     """Does the work of `rota run`, and returns the exit code. Calls `on_start` once the worker and the schedules are in place."""
-    settings = nodes.start_node("app", **options)
-    app, chosen = nodes.load(settings), settings.chosen(os.environ, options)
+    settings = scheduler_worker.start_node("app", **options)
+    app, chosen = scheduler_worker.load(settings), settings.chosen(os.environ, options)
     if "store" not in chosen:
         settings = replace(settings, store=default.store_of(app)).need("store")
     settings = settings.with_broker(LOCAL)
     if migrate:
-        nodes.migrate(settings.store, sql=False)
-    prepare = partial(nodes.prepare_process, settings.log_level, as_json=output.scripted.get())
+        scheduler_worker.migrate(settings.store, sql=False)
+    prepare = partial(scheduler_worker.prepare_process, settings.log_level, as_json=output.scripted.get())
     main = partial(_run_both, on_start=on_start)
     if launch := next((each.launch for each in app.apps if each.launch), None):
         return launch(Start(settings, app.apps, chosen, prepare, output.scripted.get(), main))[0]
@@ -80,7 +80,7 @@ def run_app(*, migrate: bool, on_start: Callable[[], object] = int, **options: A
     queue_weights(app, settings)  # an error is reported once, and not by each process
     refuse_green_threads()
     tune_collections()
-    workers = WorkerProcesses(settings, partial(nodes.work, prepare))
+    workers = WorkerProcesses(settings, partial(scheduler_worker.work, prepare))
 
     async def supervise() -> None:
         await main(settings, app, workers, stop_on_signals(drain=settings.drain_timeout + 1))  # the workers end first

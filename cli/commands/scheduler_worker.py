@@ -59,9 +59,9 @@ WORKER = {
 
 
 @command("rota config", "rota config --json", options={**STORE, **BROKER})
-def config(**connections: Any) -> None:
+def config(**options: Any) -> None:
     """Print the effective settings, without passwords."""
-    value = common.settings(**connections).with_broker().to_json()
+    value = common.settings(**options).with_broker().to_json()
     output.report(value)
     cells = ((name, f"ROTA_{name.upper()}", each if each != [] else None) for name, each in value.items())
     output.table(["SETTING", "VARIABLE", "VALUE"], cells, "nothing")

@@ -195,9 +195,9 @@ def _unquoted(text: str) -> str:
     return text[1:-1] if len(text) > 1 and text[0] == text[-1] and text[0] in "\"'" else text
 
 
-# Lines that parse, but probably mean something else. Everything after the fifth field is the command. So a sixth field or a user's
-# name becomes the start of a command that fails each night. These functions raise UsageError if a line is certainly wrong, and yield
-# advice if it may be.
+# Lines that parse, but probably mean something else. Everything after the fifth field is the command. So a sixth field
+# or a user's name becomes the start of a command that fails each night. These functions raise UsageError if a line is
+# certainly wrong, and yield advice if it may be.
 
 _VALUE = r"(?:[*?]|\d+l?|l\d|sun|mon|tue|wed|thu|fri|sat)"
 _FIELD = re.compile(rf"{_VALUE}(?:[-,/#~]{_VALUE})*", re.IGNORECASE)

@@ -16,7 +16,7 @@ from rota.sched.base.durations import offset_text, seconds_between
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.client.explain.findings import is_sleep
 from rota.sched.client.explain.live import expires_first
-from rota.sched.client.show import with_queries
+from rota.sched.client.show import with_steps
 from rota.sched.model.steps import SHOWN
 lazy from rota.cli.web.connections import Desk, Reader
 lazy from rota.sched.store.views import JobView, Row
@@ -42,7 +42,7 @@ async def job(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
     listed = replace(view, runs=view.runs[:RUNS], dead=view.dead[:RUNS])
     runs = [*listed.runs, *listed.dead, *listed.history]
     if int(skip) or view.earlier:  # only the steps of the listed runs count
-        listed = await client.run(with_queries(client.store, listed, int(skip)))
+        listed = await client.run(with_steps(client.store, listed, int(skip)))
     steps = [[each for each in steps_of(listed, run) if not (int(skip) and "unstored" in each)] for run in runs]
     return {
         "view": view,

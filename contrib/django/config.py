@@ -124,7 +124,7 @@ def store_url(alias: str | None) -> str:
 
 
 def alias_of_own(store: str) -> str | None:
-    """The alias of the database that an `App` names as its store. None if Django does not certainly have that database."""
+    """The alias of the database that an `App` names as its store. None unless Django is certain to have it."""
     if (named := named_store()) is not None and _place(named) == _place(store):
         return store_alias()
     with suppress(UsageError):

@@ -161,9 +161,8 @@ def read[T](request: Callable[[Store], Transaction[T]]) -> T:
     if borrowed.in_event_loop() or (
         database.vendor == "sqlite" and not database.in_atomic_block and not borrowed.in_transaction(database)
     ):
-        with closing(
-            client.store.connection("client")
-        ) as connection:  # an open connection would block dropping a test database
+        # An open connection would block dropping a test database.
+        with closing(client.store.connection("client")) as connection:
             return connection.run(request(client.store))
     with borrowed.driver(alias, writes=False) as driver:
         return client.store.run_on(driver, request(client.store))

@@ -48,7 +48,7 @@ class SharedCommits:
         self._leader: _Sender | None = None
         self._last_size = 0
         self._queues: set[str] = set()
-        """The queues that certainly exist. A user's open transaction may be creating any other, and so have locked it."""
+        """The queues known to exist. A user's open transaction may be creating any other, and so have locked it."""
 
     def accepts(self, job: NewJob) -> bool:
         """Whether a job may share a commit, which it may only if it cannot block the other jobs.

@@ -62,7 +62,7 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
     if not steps:
         return view
     ticks = [run["scheduled_for"] for run in (*view.runs, *view.dead, *view.history)]
-    view = yield from single(with_queries(store, replace(view, runs=[*map(_with_progress, view.runs)])))
+    view = yield from single(with_steps(store, replace(view, runs=[*map(_with_progress, view.runs)])))
     if runs := [(view.id, tick) for tick in (*ticks, *([view.job["scheduled_for"]] if view.job else ()))]:
         view = replace(view, late=(yield late_among(store, runs)))
     if store.tenant is not None:
@@ -81,7 +81,7 @@ def computable(store: Store, job: Row | None) -> Plan[Row | None]:
 
 
 @transaction(reads=True)
-def with_queries(store: Store, view: JobView, skip: int = 0) -> Queries[JobView]:
+def with_steps(store: Store, view: JobView, skip: int = 0) -> Queries[JobView]:
     """Adds to a view its parents, and the steps and signals that precede the latest `skip` ones."""
     ticks = [run["scheduled_for"] for run in (*view.runs, *view.dead, *view.history)]
     stored, signals, earlier = yield from shown(store, view.id, ticks, skip).queries()

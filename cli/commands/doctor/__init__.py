@@ -67,7 +67,7 @@ def doctor(
     *,
     fix_fence: bool,
     take_broker: bool,
-    **connections: Any,
+    **options: Any,
 ) -> None:
     """Check the store, the broker, and all schedulers and workers.
 
@@ -77,7 +77,7 @@ def doctor(
     With a Celery app, it needs no server. It lists the settings, tasks and schedules that Rota refuses or treats differently.
     """
     if app is None:
-        checks = examine(common.settings("store", **connections), fix_fence=fix_fence, take_broker=take_broker)
+        checks = examine(common.settings("store", **options), fix_fence=fix_fence, take_broker=take_broker)
     elif fix_fence or take_broker:
         raise UsageError(
             "--fix-fence and --take-broker repair the store and the broker, not a Celery app: leave out the app"
@@ -107,7 +107,7 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
         try:
             identity = connection.run(store.identity())
             figures = connection.run(store.figures())
-            before = time.time()  # after the connection has connected, because that takes a while
+            before = time.time()  # after the first queries, because connecting takes a while
             status = connection.run(store.status())
         except RotaError:
             pass  # the store's own checkup below reports the reason
