@@ -171,8 +171,8 @@ def _next_room(store: SandboxStore) -> Queries[datetime | None]:
     None if never.
     """
     now = yield from store.clock()
-    turns = yield from store.next_starts(now, 1)
-    wait = 0.0 if turns.take else turns.soonest
+    admission = yield from store.next_starts(now, 1)
+    wait = 0.0 if admission.take else admission.soonest
     return None if wait == math.inf else now + timedelta(seconds=wait)
 
 

@@ -26,7 +26,7 @@ def with_decimals(schema: Mapping[str, Any], value: Any) -> Any:
 
 
 def _in_unions(schema: Schema, value: Any) -> Any:
-    """Replaces each number with a fraction by its text if a Decimal can take it. Another member could take it rounded."""
+    """Replaces each number with a fraction by its text if a Decimal can take it. Another alternative may round it."""
     if options := schema.get("anyOf"):
         changed = ((option, each) for option in options if (each := _in_unions(option, value)) != value)
         fits = (each for option, each in changed if not (found := fault(option, plain(each))) or found.wants_decimal)
@@ -34,7 +34,7 @@ def _in_unions(schema: Schema, value: Any) -> Any:
     if isinstance(value, Digits) and schema.get("format") == "decimal":
         return value.text
     copy: Any = value.copy() if isinstance(value, dict | list) else value
-    for step, inner, member in parts(schema, value):
-        if member is value[step]:  # and not its key
-            copy[step] = _in_unions(inner, member)
+    for index, inner, entry in parts(schema, value):
+        if entry is value[index]:  # and not its key
+            copy[index] = _in_unions(inner, entry)
     return copy

@@ -107,8 +107,8 @@ def as_sent(value: Any, envelope: Mapping[str, Any]) -> Any:
     lists = (list(map(str, as_array(each))) for each in as_array(envelope.get("orders")))
     orders = {frozenset(keys): keys for keys in lists}
 
-    def ordered(members: dict[str, Any]) -> dict[str, Any]:
-        return {key: members[key] for key in orders.get(frozenset(members)) or sorted(members)}
+    def ordered(entries: dict[str, Any]) -> dict[str, Any]:
+        return {key: entries[key] for key in orders.get(frozenset(entries)) or sorted(entries)}
 
     return json.loads(json.dumps(value), object_hook=ordered)
 

@@ -3,7 +3,7 @@
 from typing import Annotated, Any
 
 import typer
-from rota.cli.commands.signal import held_up
+from rota.cli.commands.signal import why_undelivered
 from rota.cli.common import command
 from rota.cli.options import OF_JOBS, advise_filters, count, keywords, text
 lazy from rota.cli.render import output
@@ -70,4 +70,4 @@ def _report(client: Client, job: str, done: Decided) -> None:
     verdict, call = "approved" if done.approved else "denied", f"{done.tool} {output.brief(done.args)}"
     words = f"{call} was already {verdict}{f' by {done.by}' * bool(done.by)}" if done.duplicate else f"{verdict} {call}"
     left = f"; the agent still waits for {count_text(done.left, 'other call')}" if done.left else ""
-    output.report(done._asdict(), f"{job}: {words}{left}{held_up(client, job)}")
+    output.report(done._asdict(), f"{job}: {words}{left}{why_undelivered(client, job)}")

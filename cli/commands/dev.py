@@ -182,13 +182,13 @@ async def _run(changes: int, settings: Settings, app: App, worker: Worker, stop:
             await recover(store, connection, settings.lease)
         await worker.announce(connection)  # so that a job can be submitted as soon as the next line is printed
         worker.schedules.on_change = output.say
-        place = _open_console(settings)
-        output.say(*_introduction(settings, app, store, place).split("\n"))
+        listener = _open_console(settings)
+        output.say(*_introduction(settings, app, store, listener).split("\n"))
         client = AsyncClient(store, "rota dev")
         client.brief = True
         changed = asyncio.create_task(next_change(changes))
         scheduling = run_scheduler(scheduler_beside(worker, settings), worker, stop, int)
-        console = [] if place is None else [load_server().serve(settings, place, stop)]
+        console = [] if listener is None else [load_server().serve(settings, listener, stop)]
         try:
             view = until_first(stop.wait(), show_runs(client), asyncio.wait([changed]))
             await until_all_end(stop, scheduling, worker.run(stop), view, *console)
@@ -213,12 +213,14 @@ def _open_console(settings: Settings) -> socket.socket | None:
         return open_socket("127.0.0.1:0")
 
 
-def _introduction(settings: Settings, app: App, store: Store, place: socket.socket | None) -> str:
+def _introduction(settings: Settings, app: App, store: Store, listener: socket.socket | None) -> str:
     """Where the data and the console are, and the lines that connect other programs to them."""
     if os.environ.get(AGAIN):
         return f"{settings.app} runs again"
     console = (
-        f"the console is at {address_of(place)}" if place else str(extras.missing("the console in the browser", "web"))
+        f"the console is at {address_of(listener)}"
+        if listener
+        else str(extras.missing("the console in the browser", "web"))
     )
     handler = next((each for each in app.handlers.values() if each.name not in REPORTS), None)
     example = "HANDLER" if handler is None else handler.name

@@ -38,7 +38,7 @@ def signal(
     words = f"sent signal {name!r} with the value {output.brief(signal_value(value))}"
     if sent.duplicate:
         words = f"already has signal {name!r} with signal key {key!r}"
-    output.report(sent._asdict(), f"{job}: {words}{held_up(client, job)}{_unawaited(client, job, name)}")
+    output.report(sent._asdict(), f"{job}: {words}{why_undelivered(client, job)}{_unawaited(client, job, name)}")
 
 
 def _unawaited(client: Client, job: str, name: str) -> str:
@@ -52,7 +52,7 @@ def _unawaited(client: Client, job: str, name: str) -> str:
     return ""
 
 
-def held_up(client: Client, job: str) -> str:
+def why_undelivered(client: Client, job: str) -> str:
     """Says why a job does not take its signal yet, if it is dead or paused."""
     with suppress(RotaError):  # the signal itself is stored
         if client.get(job).state == "dead":

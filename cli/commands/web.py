@@ -36,12 +36,12 @@ def web(store: str | None, listen: str | None) -> None:
 
 async def _serve(settings: Settings) -> None:
 
-    server, place = load_server(), open_socket(settings.web)
-    with closing(place):
-        server.Access.of(settings, place.getsockname()[0])  # refuses to be open to everybody
-        address = address_of(place) + f"{settings.web_prefix}/".removeprefix("/")
+    server, listener = load_server(), open_socket(settings.web)
+    with closing(listener):
+        server.Access.of(settings, listener.getsockname()[0])  # refuses to be open to everybody
+        address = address_of(listener) + f"{settings.web_prefix}/".removeprefix("/")
         output.report({"url": address}, f"The console is at {address}. Ctrl+C stops it.")
-        await server.serve(settings, place, stop_on_signals(drain=server.DRAIN_SECONDS))
+        await server.serve(settings, listener, stop_on_signals(drain=server.DRAIN_SECONDS))
 
 
 def load_server() -> Any:
@@ -67,8 +67,8 @@ def open_socket(address: str) -> socket.socket:
         raise UsageError(f"cannot listen on {address}: {error}; choose another address with --listen") from None
 
 
-def address_of(place: socket.socket) -> str:
+def address_of(listener: socket.socket) -> str:
     """The address of the console for a browser."""
-    host, port = place.getsockname()[:2]
+    host, port = listener.getsockname()[:2]
     name = "localhost" if host in {"127.0.0.1", "::1"} else socket.getfqdn() if host in {"0.0.0.0", "::"} else host  # noqa: S104
     return f"http://[{name}]:{port}/" if ":" in name else f"http://{name}:{port}/"

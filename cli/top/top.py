@@ -77,7 +77,7 @@ class Top:
     def _which(self) -> dict[str, Any]:
         return {**self._filters, **({"search": self._search} if self._search else {})}
 
-    def _turn_to(self, starts: tuple[str | None, ...], text: str) -> None:
+    def _go_to_page(self, starts: tuple[str | None, ...], text: str) -> None:
         """Shows another page of a list, or of the store's search for a text."""
         self._starts, self._search, self._filter = starts, text, ""
         self._rows, self._loaded, self._cursor, self._after, self._extent = [], False, 0, None, ""
@@ -109,11 +109,11 @@ class Top:
             self._page = []
         elif key in {"escape", "left"}:
             if self._search and not self._page:
-                self._turn_to((None,), "")
+                self._go_to_page((None,), "")
             self._page, self._filter = [], ""
         elif key in "123456":
             self._pane, self._page, self.note = int(key) - 1, [], ""
-            self._turn_to((None,), "")
+            self._go_to_page((None,), "")
         elif key in {"up", "down", "k", "j"}:
             self._cursor = max(0, self._cursor + (1 if key in {"down", "j"} else -1))
         elif key == "/":
@@ -127,7 +127,7 @@ class Top:
         if key in {"enter", "escape"}:
             self._typing = False
             if key == "enter" and self._filter.strip() and (self._extent or self._search):
-                self._turn_to((None,), self._filter.strip())
+                self._go_to_page((None,), self._filter.strip())
         elif key == "backspace":
             self._filter = self._filter[:-1]
         elif len(key) == 1:
@@ -137,7 +137,7 @@ class Top:
         """Turns the page, opens the chosen row, or asks before an action on it."""
         starts = {"n": (*self._starts, self._after) if self._after else (), "b": self._starts[:-1]}.get(key)
         if starts and not self._page:
-            self._turn_to(starts, self._search)
+            self._go_to_page(starts, self._search)
         pane, found = PANES[self._pane], self._shown()
         if pane is None or not found or self._page:
             return

@@ -109,19 +109,19 @@ class Argument(NamedTuple):
 def arguments_of(schema: Mapping[str, Any], depth: int = DEPTH) -> list[Argument]:
     """The arguments of a handler, the required ones first. Postgres keeps the order of only these."""
     whole = linked(schema)
-    found = [*_members(whole, (), depth)]
+    found = [*_arguments_in(whole, (), depth)]
     if (others := whole.get("additionalProperties", True)) is not False:
         rest = {"type": "object", "additionalProperties": others.source if isinstance(others, Schema) else others}
         found.append(Argument((), linked(rest | {"$defs": schema.get("$defs", {})}), required=False))
     return found
 
 
-def _members(schema: Schema, path: tuple[str, ...], depth: int) -> Iterator[Argument]:
-    members, needed = schema.get("properties", {}), schema.get("required", ())
-    for name in dict.fromkeys([*(each for each in needed if each in members), *members]):
-        own, required = linked(members[name] if isinstance(members[name], dict) else {}), name in needed
+def _arguments_in(schema: Schema, path: tuple[str, ...], depth: int) -> Iterator[Argument]:
+    properties, needed = schema.get("properties", {}), schema.get("required", ())
+    for name in dict.fromkeys([*(each for each in needed if each in properties), *properties]):
+        own, required = linked(properties[name] if isinstance(properties[name], dict) else {}), name in needed
         if required and own.get("properties") and depth > 1:
-            yield from _members(own, (*path, name), depth - 1)
+            yield from _arguments_in(own, (*path, name), depth - 1)
         else:
             yield Argument((*path, name), own, required)
 
@@ -130,14 +130,14 @@ def values_of(arguments: Sequence[Argument], typed: Query) -> dict[str, Any]:
     """The arguments in a form. An empty field leaves its argument to the handler's default."""
     args: dict[str, Any] = {}
     for each in arguments:
-        place = args
-        for step in each.path[:-1]:
-            place = place.setdefault(step, {})
+        parent = args
+        for name in each.path[:-1]:
+            parent = parent.setdefault(name, {})
         if not (each.required or each.text(typed)):
             continue
         value = each.value(typed)
         if each.path:
-            place[each.path[-1]] = value
+            parent[each.path[-1]] = value
         elif not isinstance(value, dict) or value.keys() & {other.path[0] for other in arguments if other.path}:
             raise UsageError("the field “Other arguments” takes a JSON object, with only names that have no field")
         else:
@@ -151,7 +151,7 @@ def text_of(value: Any) -> str:
 
 
 def _kinds(schema: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    """The members of a union, except None."""
+    """The alternatives of a union, except None."""
     if "anyOf" in schema:
         return [kind for each in schema["anyOf"] for kind in _kinds(each)]
     types = schema.get("type")

@@ -134,13 +134,13 @@ def _no_member(after: str) -> UsageError:
 
 
 async def _all(client: Reader, job: str, after: str) -> Page:
-    """Returns the page that follows the member `after`: `PLACE:ID`, its position in the list and its job id."""
+    """Returns the page that follows the member `after`: `POSITION:ID`, its position in the list and its job id."""
     start: waiters.EdgeKey = (job, *waiters.START[1:])
     if after:
-        place, _, member = after.partition(":")
-        if not (place.isdecimal() and len(place) <= 10 and int(place) <= ADDED and (last := full_id(member))):
+        position, _, member = after.partition(":")
+        if not (position.isdecimal() and len(position) <= 10 and int(position) <= ADDED and (last := full_id(member))):
             raise _no_member(after)
-        start = job, int(place), last
+        start = job, int(position), last
     read = transaction(use_indexes=True, reads=True)(client.store.member_rows)
     rows = await client.run(read(start, SHOWN + 1, results=False))
     following = "{}:{}".format(*rows[SHOWN - 1]) if len(rows) > SHOWN else ""

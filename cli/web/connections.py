@@ -92,10 +92,10 @@ class Reader(AsyncClient):
     @request
     def latest_values(self, run: Mapping[str, Any], most: int) -> Plan[tuple[list[Any], bool]]:
         """The values at the last `most` offsets of a run's stream, and whether there may be earlier ones."""
-        place = StreamPosition(run["job_id"], run["scheduled_for"], 0)
-        (page,) = yield self.store.stream_pages([place], 0)
+        position = StreamPosition(run["job_id"], run["scheduled_for"], 0)
+        (page,) = yield self.store.stream_pages([position], 0)
         if page.last > 0:
-            (page,) = yield self.store.stream_pages([place._replace(after=page.last - most)], most)
+            (page,) = yield self.store.stream_pages([position._replace(after=page.last - most)], most)
         return [value for _, kind, value in json.loads(page.items or "[]") if kind == "value"], page.last > most
 
     async def figures(self) -> list[HandlerFigures]:

@@ -15,8 +15,8 @@ lazy from rota.sched.store.views import RowKind
 
 SHOWN = 10
 """The most rows that the screen shows of each list."""
-STEPS = 5
-"""The steps of the search in each list on a page after the first, which takes one step so that it appears at once."""
+SCANS = 5
+"""The most scans of each list for a page after the first. The first page takes one scan, so that it appears at once."""
 SURE = 12
 """A text of this length is not the start of an id by chance, as a short order number can be."""
 
@@ -41,10 +41,10 @@ async def find(desk: Desk, query: Query) -> Context:
         _open(text)
     kinds: dict[str, RowKind] = {name: of.kind for name, of in LISTS.items()} | {"schedules": "schedule"}
     cursors = filled(query, kinds)
-    kinds, steps = ({name: kinds[name] for name in cursors}, STEPS) if cursors else (kinds, 1)
+    kinds, scans = ({name: kinds[name] for name in cursors}, SCANS) if cursors else (kinds, 1)
     found = await asyncio.gather(
         *(
-            read_page(desk, Rows(kind, {"search": text}), SHOWN, cursors.get(name), steps)
+            read_page(desk, Rows(kind, {"search": text}), SHOWN, cursors.get(name), scans)
             for name, kind in kinds.items()
         )
     )

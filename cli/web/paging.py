@@ -10,8 +10,8 @@ from rota.sched.client.search import Count
 lazy from rota.cli.web.connections import Desk, Query
 lazy from rota.sched.store.views import RowKind
 
-STEPS = 25
-"""The most steps of a search that a page after the first takes. The first page takes one step, so that it appears at once."""
+SCANS = 25
+"""The most scans of a search for a page after the first. The first page takes one scan, so that it appears at once."""
 
 
 class Rows(NamedTuple):
@@ -29,7 +29,7 @@ class Paged(NamedTuple):
     after: the cursor of the next page. None on the last page.
     stopped: whether the search stopped before the page was full. More rows may or may not match.
     reached, searched: if it stopped, the time up to which it has searched, and about how many rows it read for this page.
-    costly: whether the page took several steps. Such a page does not refresh itself.
+    costly: whether the page took several scans. Such a page does not refresh itself.
     """
 
     rows: Sequence[Any]
@@ -41,25 +41,25 @@ class Paged(NamedTuple):
     costly: bool = False
 
 
-async def read_page(desk: Desk, of: Rows, limit: int, after: str | None = None, most_steps: int = 1) -> Paged:
+async def read_page(desk: Desk, of: Rows, limit: int, after: str | None = None, most_scans: int = 1) -> Paged:
     """Reads a page without counting the list. Its `total` is exact only if the page holds the whole list."""
     client, which, first = desk.client, keywords(of.filters), after is None
     rows: list[Any] = []
-    steps = searched = 0
+    scans = searched = 0
     while True:
         found = await client.search_page(of.kind, which, state=of.state, limit=limit - len(rows), after=after)
         rows += found.rows
-        after, steps, searched = found.after, steps + 1, searched + found.searched
-        if not found.stopped or steps == most_steps:
+        after, scans, searched = found.after, scans + 1, searched + found.searched
+        if not found.stopped or scans == most_scans:
             break
     total = Count(len(rows), exact=first and after is None)
-    return Paged(await described(client, rows), total, after, found.stopped, found.reached, searched, steps > 1)
+    return Paged(await described(client, rows), total, after, found.stopped, found.reached, searched, scans > 1)
 
 
 async def page_of(desk: Desk, of: Rows, query: Query) -> Paged:
     """Reads the page that an address asks for with `limit` and `after`, and counts the list."""
     after = query.get("after") or None
-    page = await read_page(desk, of, limit_of(query), after, STEPS if after else 1)
+    page = await read_page(desk, of, limit_of(query), after, SCANS if after else 1)
     if page.total.exact or (page.stopped and not after):  # a count would only repeat this search
         return page
     counted = await count_of(desk, of, query)

@@ -72,7 +72,7 @@ def console(settings: Settings, access: Access) -> Starlette:
     async def lifespan(app: Starlette) -> AsyncIterator[None]:
         with closing(store):
             yield
-            app.state.works.selections.close()
+            app.state.commands.selections.close()
             await app.state.desk.close()
 
     app = Starlette(
@@ -81,7 +81,7 @@ def console(settings: Settings, access: Access) -> Starlette:
             Route("/do", _ask),
             Route("/do", _do, methods=["POST"]),
             Route("/counting", _counting),
-            Route("/work", _work),
+            Route("/work", _running),
             Route("/stop", _stop, methods=["POST"]),
             Route("/metrics", _metrics),
             Route("/live", _healthy),
@@ -93,7 +93,7 @@ def console(settings: Settings, access: Access) -> Starlette:
         lifespan=lifespan,
     )
     app.add_middleware(Prefix, prefix=settings.web_prefix, paths={getattr(each, "path", "") for each in app.routes})
-    app.state.desk, app.state.works = Desk(store), StartedCommands(settings.store)
+    app.state.desk, app.state.commands = Desk(store), StartedCommands(settings.store)
     return app
 
 
@@ -108,7 +108,7 @@ async def _render(request: Request, template: str, status: int = 200, **context:
         if template not in {"error.html", "work.html"}:
             raise
         health = None
-    done = request.app.state.works.get(request.query_params.get("done", ""))
+    done = request.app.state.commands.get(request.query_params.get("done", ""))
     done = done and replace(done, text=in_form_words(done.text, action_of(done.form)))
     here = f"{own_path(request.scope)}?{urlencode([each for each in request.query_params.multi_items() if each[0] != 'done'])}"
     context |= {"path": request.scope["path"], "root": request.scope.get("root_path", ""), "here": here.rstrip("?")}
@@ -169,9 +169,9 @@ async def _healthy(request: Request) -> Response:
 async def _ask(request: Request) -> Response:
     query = request.query_params
     if "again" in query:
-        work = _known(request, query["again"])
-        context = await form_requests.corrected(request.app.state.desk, work.form, work.text)
-        return await _question(request, context, work.form.get("back", ""))
+        started = _known(request, query["again"])
+        context = await form_requests.corrected(request.app.state.desk, started.form, started.text)
+        return await _question(request, context, started.form.get("back", ""))
     if "list" in query:  # the filters of the screen Runs, as the user has typed them
         back = f"/runs?{urlencode({name: value for name, value in query.items() if value and name != 'do'})}"
         return await _confirm(request, {**query, "rows": query["list"], "all": "yes"}, back)
@@ -180,7 +180,7 @@ async def _ask(request: Request) -> Response:
 
 async def _confirm(request: Request, fields: Mapping[str, str], back: str) -> Response:
     """Asks before an action. If the action is not possible, shows why on the screen from which it came."""
-    desk, selections = request.app.state.desk, request.app.state.works.selections
+    desk, selections = request.app.state.desk, request.app.state.commands.selections
     try:
         if token := fields.get("selection") or (is_bulk(fields) and selections.start(desk, fields)):
             selection, reading = selections.get(token)
@@ -194,13 +194,13 @@ async def _confirm(request: Request, fields: Mapping[str, str], back: str) -> Re
         path, _, query = local_address(back).partition("?")
         if not back or path not in SCREENS:
             raise
-        place = {"path": request.scope.get("root_path", "") + path, "query_string": query.encode()}
-        return await _screen(Request({**request.scope, **place}), error)
+        screen = {"path": request.scope.get("root_path", "") + path, "query_string": query.encode()}
+        return await _screen(Request({**request.scope, **screen}), error)
     return await _question(request, context, back)
 
 
 async def _counting(request: Request) -> Response:
-    selection, reading = request.app.state.works.selections.get(request.query_params.get("selection", ""))
+    selection, reading = request.app.state.commands.selections.get(request.query_params.get("selection", ""))
     if reading.done():
         return _redirect(request, f"/do?{request.url.query}")
     back = local_address(request.query_params.get("back", ""))
@@ -213,10 +213,10 @@ async def _question(request: Request, context: dict[str, Any], back: str, status
 
 
 def _known(request: Request, token: str) -> StartedCommand:
-    work: StartedCommand | None = request.app.state.works.get(token)
-    if work is None:
+    started: StartedCommand | None = request.app.state.commands.get(token)
+    if started is None:
         raise NotFound("the console no longer has this command's output: check the job or queue for its effect")
-    return work
+    return started
 
 
 async def _do(request: Request) -> Response:
@@ -225,16 +225,17 @@ async def _do(request: Request) -> Response:
     if "ask" in form:  # the ticked rows of a list, which may be too many for an address
         return await _confirm(request, form | {"do": form["ask"]}, back)
     form, unsealed = without_secrets(form)
-    desk, works = request.app.state.desk, request.app.state.works
+    desk, commands = request.app.state.desk, request.app.state.commands
     if unsealed:
         return await _question(request, await form_requests.corrected(desk, form, unsealed), back, 400)
-    work = works.get(token)
-    if work is None or work.failed or work.form != form:  # a repeated edit must not conflict with its own effect
+    started = commands.get(token)
+    # A repeated edit must not conflict with its own effect.
+    if started is None or started.failed or started.form != form:
         found = await form_requests.sent(desk, form)
         if isinstance(found, dict):
             return await _question(request, found, back, 400 if found["error"] else 200)
-        work = await works.start(token, found, request.scope["user"].name, form)
-    return _follow(request, token, back, done=work.done)
+        started = await commands.start(token, found, request.scope["user"].name, form)
+    return _follow(request, token, back, done=started.done)
 
 
 def _follow(request: Request, token: str, back: str, *, done: bool) -> RedirectResponse:
@@ -243,34 +244,34 @@ def _follow(request: Request, token: str, back: str, *, done: bool) -> RedirectR
     If the command is still running, the user gets its progress page. If it has rejected a value, the user gets its form
     again. Otherwise the user sees the result on the page `back`, or on that of a new job.
     """
-    work = _known(request, token) if done else None
-    if work is None:
-        place = f"/work?{urlencode({'token': token, 'back': back})}"
-    elif work.mistyped or (work.failed and work.form["do"] in form_requests.FORMS):
-        place = f"/do?{urlencode({'again': token})}"
-    elif work.job:
-        place = f"/job?{urlencode({'id': work.job, 'done': token})}"
+    started = _known(request, token) if done else None
+    if started is None:
+        address = f"/work?{urlencode({'token': token, 'back': back})}"
+    elif started.mistyped or (started.failed and started.form["do"] in form_requests.FORMS):
+        address = f"/do?{urlencode({'again': token})}"
+    elif started.job:
+        address = f"/job?{urlencode({'id': started.job, 'done': token})}"
     else:
-        place = f"{back}{'&' if '?' in back else '?'}done={token}"
-    return _redirect(request, place)
+        address = f"{back}{'&' if '?' in back else '?'}done={token}"
+    return _redirect(request, address)
 
 
-def _redirect(request: Request, place: str) -> RedirectResponse:
-    return RedirectResponse(f"{request.scope.get('root_path', '')}{place}", 303)
+def _redirect(request: Request, address: str) -> RedirectResponse:
+    return RedirectResponse(f"{request.scope.get('root_path', '')}{address}", 303)
 
 
-async def _work(request: Request) -> Response:
-    work = _known(request, request.query_params.get("token", ""))
+async def _running(request: Request) -> Response:
+    started = _known(request, request.query_params.get("token", ""))
     back = local_address(request.query_params.get("back", ""))
-    if work.done:
+    if started.done:
         return _follow(request, request.query_params["token"], back, done=True)
-    return await _render(request, "work.html", title="Running", command=work.shown, work=work, back=back)
+    return await _render(request, "work.html", title="Running", command=started.shown, started=started, back=back)
 
 
 async def _stop(request: Request) -> Response:
     form = await read_form(request)
-    if work := request.app.state.works.get(form.get("token", "")):
-        work.stop()
+    if started := request.app.state.commands.get(form.get("token", "")):
+        started.stop()
     return _follow(request, form.get("token", ""), local_address(form.get("back", "")), done=False)
 
 
@@ -285,9 +286,9 @@ class _Server(uvicorn.Server):
         yield
 
 
-async def serve(settings: Settings, place: socket.socket, stop: asyncio.Event) -> None:
+async def serve(settings: Settings, listener: socket.socket, stop: asyncio.Event) -> None:
     """Serves the console until `stop` is set."""
-    access = Access.of(settings, place.getsockname()[0])
+    access = Access.of(settings, listener.getsockname()[0])
     config = uvicorn.Config(
         console(settings, access),
         log_level="warning",
@@ -297,7 +298,7 @@ async def serve(settings: Settings, place: socket.socket, stop: asyncio.Event) -
         timeout_graceful_shutdown=DRAIN_SECONDS,
     )
     server = _Server(config)
-    serving, ending = asyncio.create_task(server.serve(sockets=[place])), asyncio.create_task(stop.wait())
+    serving, ending = asyncio.create_task(server.serve(sockets=[listener])), asyncio.create_task(stop.wait())
     await asyncio.wait([serving, ending], return_when=asyncio.FIRST_COMPLETED)
     ending.cancel()
     server.should_exit = True

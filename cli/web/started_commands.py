@@ -100,11 +100,11 @@ class StartedCommands:
     def __init__(self, store: str) -> None:
         self._store = store
         self.selections = Selections()
-        self._works: dict[str, StartedCommand] = {}
+        self._commands: dict[str, StartedCommand] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
     def get(self, token: str) -> StartedCommand | None:
-        return self._works.get(token)
+        return self._commands.get(token)
 
     async def start(self, token: str, words: list[str], user: str, form: dict[str, str]) -> StartedCommand:
         """Runs a command once, even if the user sends the page twice. Waits for it for a moment.
@@ -112,18 +112,18 @@ class StartedCommands:
         A page that is sent again does run its command again if the command has failed, or if the user has changed the
         form.
         """
-        if known := self._works.get(token):
+        if known := self._commands.get(token):
             if known.words == words and known.form.get("also") == form.get("also") and not known.failed:
                 return known
             if not known.done:
                 raise UsageError(f"this page has started `{known.shown}`, which is still running: wait until it ends")
-            del self._works[token]
+            del self._commands[token]
         selection = self.selections.get(form["selection"])[0] if "selection" in form else None
-        work = self._works[token] = StartedCommand(words, user, form)
-        for old in list(self._works)[:-KEPT]:
-            del self._works[old]
-        task = asyncio.create_task(work.run(self._store, selection))
+        started = self._commands[token] = StartedCommand(words, user, form)
+        for old in list(self._commands)[:-KEPT]:
+            del self._commands[old]
+        task = asyncio.create_task(started.run(self._store, selection))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         await asyncio.wait([task], timeout=PATIENCE)
-        return work
+        return started

@@ -207,11 +207,11 @@ def has_succeeded(run: str) -> bool:
     return False
 
 
-def store_result(celery: Any, task: str, sealed: Mapping[str, Any], meta: Mapping[str, Any]) -> None:
+def store_result(celery: Any, task: str, saved: Mapping[str, Any], meta: Mapping[str, Any]) -> None:
     """Stores a result that Rota 0.4 saved in the result backend. This is the body of the handler `SUCCEEDED`."""
-    if not messages.checksum(sealed).items() <= meta.items():
+    if not messages.checksum(saved).items() <= meta.items():
         raise NoRetry("this result was not written by a task, or has been changed: discard the run")
     backend = celery.tasks.get(task, celery).backend
-    result, request = (backend.decode(base64.b64decode(part)) for part in sealed[ENVELOPE])
+    result, request = (backend.decode(base64.b64decode(part)) for part in saved[ENVELOPE])
     if backend.get_state(request["id"]) != states.SUCCESS:
         backend.mark_as_done(request["id"], result, Request(request))

@@ -21,7 +21,7 @@ from rota.sched.model.attempts import entry
 from rota.workers.hosted import host
 lazy from rota.workers.hosted.line import Order
 
-HOLD_SECONDS = 1.0
+BUFFER_SECONDS = 1.0
 """The longest time that a task waits for room in the pool."""
 _numbers = itertools.count()
 
@@ -58,7 +58,7 @@ class Feeder:
     def give_up_late(self, grace: float) -> None:
         """Gives back the tasks that have waited too long. Abandons those whose bridge died `grace` seconds ago."""
         now = time.monotonic()
-        for taken in [each for each in self.buffered if each.since < now - HOLD_SECONDS]:
+        for taken in [each for each in self.buffered if each.since < now - BUFFER_SECONDS]:
             self.buffered.remove(taken)
             self._give_back(taken)
         for taken in list(self._given.values()):

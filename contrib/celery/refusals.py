@@ -29,8 +29,8 @@ def _unless_deferred(wait: Callable[..., Any], result: Any, *args: Any, **option
 
 def _ids(result: Any) -> Iterator[str]:
     while result is not None:
-        for member in getattr(result, "results", ()):
-            yield from _ids(member)
+        for inner in getattr(result, "results", ()):
+            yield from _ids(inner)
         yield str(getattr(result, "id", None))
         result = getattr(result, "parent", None)
 

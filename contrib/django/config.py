@@ -125,7 +125,7 @@ def store_url(alias: str | None) -> str:
 
 def alias_of_own(store: str) -> str | None:
     """The alias of the database that an `App` names as its store. None unless Django is certain to have it."""
-    if (named := named_store()) is not None and _place(named) == _place(store):
+    if (named := named_store()) is not None and _database_of(named) == _database_of(store):
         return store_alias()
     with suppress(UsageError):
         return _alias_of(store)
@@ -134,7 +134,7 @@ def alias_of_own(store: str) -> str | None:
 
 def is_file_of(alias: str, store: str) -> bool:
     """Whether a store is the file of one of Django's SQLite databases."""
-    return _place(store) == _place(_url("sqlite", connections[alias].settings_dict) or "")
+    return _database_of(store) == _database_of(_url("sqlite", connections[alias].settings_dict) or "")
 
 
 class _Database(NamedTuple):
@@ -143,11 +143,11 @@ class _Database(NamedTuple):
 
 
 def _alias_of(store: str) -> str | None:
-    wanted, similar = _place(store), []
+    wanted, similar = _database_of(store), []
     for alias in sorted(connections, key=lambda each: each != DEFAULT_DB_ALIAS):
         url = _url(connections[alias].vendor, _configured(alias))
-        if url is not None and (place := _place(url)).database == wanted.database:
-            if place == wanted:
+        if url is not None and (found := _database_of(url)).database == wanted.database:
+            if found == wanted:
                 return str(alias)
             similar.append(alias)
     if similar:
@@ -158,7 +158,7 @@ def _alias_of(store: str) -> str | None:
     return None
 
 
-def _place(url: str) -> _Database:
+def _database_of(url: str) -> _Database:
     """Returns the database and the server that a URL points to, ignoring the user and the driver."""
     kind = url.partition("://")[0].partition("+")[0]
     if kind == "sqlite":

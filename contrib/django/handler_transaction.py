@@ -189,7 +189,7 @@ class DjangoTransaction(HandlerTransaction):
     def _committed(self) -> None:
         """Runs the `on_commit` callbacks.
 
-        They were held back, because Django would run them before the attempt has recorded the commit.
+        They were deferred, because Django would run them before the attempt has recorded the commit.
         """
         if self._callbacks:
             self.database.run_on_commit = self._callbacks
@@ -217,7 +217,7 @@ class DjangoTransaction(HandlerTransaction):
         self._in_test = self.database.in_atomic_block
         self._endings.enter_context(borrowed.write_transaction(self.database))
         if not self._in_test:
-            self._endings.callback(self._hold_callbacks)
+            self._endings.callback(self._defer_callbacks)
         self._depth, self._known_callbacks = len(self.database.atomic_blocks), len(self.database.run_on_commit)
         self.traces.begin(self.database.vendor, self._rows, nested=self._in_test or self.database.vendor == "mysql")
 
@@ -250,10 +250,10 @@ class DjangoTransaction(HandlerTransaction):
         endings.callback(connections.__setitem__, alias, own)
         endings.enter_context(transaction.atomic(alias))
 
-    def _hold_callbacks(self) -> None:
+    def _defer_callbacks(self) -> None:
         self._callbacks, self.database.run_on_commit = self.database.run_on_commit, []
 
-    def _prepare(self, *, to_end: bool) -> None:  # noqa: ARG002 - the ORM holds no writes back
+    def _prepare(self, *, to_end: bool) -> None:  # noqa: ARG002 - the ORM defers no writes
         if self.database.needs_rollback or self.database.closed_in_transaction:  # Django would roll back silently
             raise Refused(
                 "nothing in atomic() was committed, because Django has marked it for rollback after an error, set_rollback() or "

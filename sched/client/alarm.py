@@ -1,4 +1,4 @@
-"""Lets another thread wake a client's request that is sleeping between two of its steps."""
+"""Lets another thread wake a client's request that is sleeping."""
 
 import asyncio
 import threading
@@ -36,7 +36,7 @@ class Alarm:
 
 @dataclass(frozen=True, slots=True)
 class Nap:
-    """A step of a plan: sleep for `seconds`, or until the alarm rings."""
+    """A plan yields this to sleep for `seconds`, or until the alarm rings."""
 
     seconds: float
     alarm: Alarm

@@ -24,29 +24,29 @@ lazy from rota.sched.store.protocol import Store
 
 @dataclass
 class Dependents:
-    """The places of jobs in their lines, and pairs of a job or call and one for which it waits."""
+    """The entries of jobs in the lines of their order keys, and pairs of a job or call and one for which it waits."""
 
     pairs: list[tuple[str, str]] = field(default_factory=list)
-    places: list[LineEntry] = field(default_factory=list)
+    entries: list[LineEntry] = field(default_factory=list)
 
     def extend(self, other: Dependents) -> None:
         self.pairs += other.pairs
-        self.places += other.places
+        self.entries += other.entries
 
     def awaited(self) -> set[str]:
         """The jobs whose end may start another."""
-        return {job for _, job in self.pairs} | {place.job_id for place in self.places}
+        return {job for _, job in self.pairs} | {entry.job_id for entry in self.entries}
 
     def ordered(self, ids: Collection[str]) -> list[str]:
-        places = sorted(self.places, key=lambda place: -place.position)
-        first = {place.order_key: place.job_id for place in places}
-        lines = ((place.job_id, first[place.order_key]) for place in places)
+        entries = sorted(self.entries, key=lambda entry: -entry.position)
+        first = {entry.order_key: entry.job_id for entry in entries}
+        lines = ((entry.job_id, first[entry.order_key]) for entry in entries)
         tied = dict.fromkeys(top_down([*self.pairs, *(pair for pair in lines if pair[0] != pair[1])]))
         return [*(job for job in ids if job not in tied), *(job for job in tied if job in ids)]
 
 
 def dependents_of(store: Store, ids: Sequence[str]) -> Queries[Dependents]:
-    """Reads all that waits for these jobs, at any height, and the places of both."""
+    """Reads all that waits for these jobs, at any height, and the line entries of both."""
     dependents = Dependents()
     seen = level = {*ids}
     while edges := (yield from above(store, level)):
@@ -58,7 +58,7 @@ def dependents_of(store: Store, ids: Sequence[str]) -> Queries[Dependents]:
         level = {call.run.job_id for call in calls} - seen
         seen = seen | level
     # The cancel of a member also ends its waiters, which may lead lines.
-    dependents.places = yield from store.places_of(sorted({*ids, *(waiter for waiter, _ in dependents.pairs)}))
+    dependents.entries = yield from store.places_of(sorted({*ids, *(waiter for waiter, _ in dependents.pairs)}))
     return dependents
 
 

@@ -123,16 +123,16 @@ class Client(Requests, Blocking):
         result: T = AS_CALLER.get()(run_now, plans.relay(plan, self._carry_out))
         return result
 
-    def _carry_out(self, order: Transaction[Any] | tuple[object, Transaction[Any]] | float | Nap) -> Any:
-        if isinstance(order, float):
-            return time.sleep(order)
-        if isinstance(order, Nap):
-            return order.alarm.sleep(order.seconds)
-        if isinstance(order, tuple):
-            return order[0].run(order[1]) if isinstance(order[0], Joined) else self.store.run_on(*order)
+    def _carry_out(self, action: Transaction[Any] | tuple[object, Transaction[Any]] | float | Nap) -> Any:
+        if isinstance(action, float):
+            return time.sleep(action)
+        if isinstance(action, Nap):
+            return action.alarm.sleep(action.seconds)
+        if isinstance(action, tuple):
+            return action[0].run(action[1]) if isinstance(action[0], Joined) else self.store.run_on(*action)
         if run := plans.worker_run():
-            return run_now(run._with_connection(partial(self._connection.run, order), awaited=False))  # noqa: SLF001 - users must not see it
-        return self._connection.run(order)
+            return run_now(run._with_connection(partial(self._connection.run, action), awaited=False))  # noqa: SLF001 - users must not see it
+        return self._connection.run(action)
 
 
 @_with_coroutines
@@ -185,13 +185,13 @@ class AsyncClient(Requests, Awaited):
     async def _do[T](self, plan: Plan[T]) -> T:
         return await run_awaited(plans.relay(plan, self._carry_out))
 
-    async def _carry_out(self, order: Transaction[Any] | tuple[object, Transaction[Any]] | float | Nap) -> Any:
-        if isinstance(order, float):
-            return await asyncio.sleep(order)
-        if isinstance(order, Nap):
-            return await order.alarm.asleep(order.seconds)
-        if isinstance(order, tuple):
-            return await (order[0].arun(order[1]) if isinstance(order[0], Joined) else self.store.arun_on(*order))
+    async def _carry_out(self, action: Transaction[Any] | tuple[object, Transaction[Any]] | float | Nap) -> Any:
+        if isinstance(action, float):
+            return await asyncio.sleep(action)
+        if isinstance(action, Nap):
+            return await action.alarm.asleep(action.seconds)
+        if isinstance(action, tuple):
+            return await (action[0].arun(action[1]) if isinstance(action[0], Joined) else self.store.arun_on(*action))
         if run := plans.worker_run():
-            return await run_awaited(run._with_connection(partial(self._connection.run, order), awaited=True))  # noqa: SLF001 - users must not see it
-        return await self._connection.run(order)
+            return await run_awaited(run._with_connection(partial(self._connection.run, action), awaited=True))  # noqa: SLF001 - users must not see it
+        return await self._connection.run(action)

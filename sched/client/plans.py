@@ -89,28 +89,28 @@ def signalling[T](send: Transaction[T], remedy: str) -> Plan[T]:
 
 
 def relay[T](plan: Plan[T], carry_out: Callable[[Any], Any]) -> SyncOrAsync[T]:
-    """Yields `carry_out(step)` for each step of a plan.
+    """Yields `carry_out(action)` for each action that a plan yields.
 
-    Sends each result back into the plan, or throws the RotaError. If the plan raises Unreachable after a step has
+    Sends each result back into the plan, or throws the RotaError. If the plan raises Unreachable after an action has
     committed, the request was carried out in part, so this sets the error's `unknown`.
     """
     resume: Callable[[Any], Any] = plan.send
     value, committed = None, False
     while True:
         try:
-            step = resume(value)
+            action = resume(value)
         except StopIteration as done:
             answer: T = done.value
             return answer
         except Unreachable as error:
             error.unknown |= committed
             raise
-        txn = step[1] if type(step) is tuple else step
+        txn = action[1] if type(action) is tuple else action
         if writes := isinstance(txn, Transaction) and not (txn.reads or txn.dry):
-            _note_effect(step[0] if type(step) is tuple else None)
+            _note_effect(action[0] if type(action) is tuple else None)
         try:
-            resume, value = plan.send, (yield from _when_unlocked(step, carry_out))
-            committed |= writes and txn is step
+            resume, value = plan.send, (yield from _when_unlocked(action, carry_out))
+            committed |= writes and txn is action
         except RotaError as error:
             resume, value = plan.throw, error
         except BaseException:
@@ -180,14 +180,14 @@ _REPEATS = 30
 """The requests of this process that wait to be repeated, and their most repeats a second. More would delay other requests."""
 
 
-def _when_unlocked(step: Any, carry_out: Callable[[Any], Any]) -> SyncOrAsync[Any]:
-    """Carries out a step. If it meets a lock and may not wait on its connection, this repeats it until its deadline."""
+def _when_unlocked(action: Any, carry_out: Callable[[Any], Any]) -> SyncOrAsync[Any]:
+    """Carries out an action. If it meets a lock and may not wait on its connection, repeats it until its deadline."""
     pause = LOCK_PAUSES[0]
     while True:
         try:
-            answer = yield carry_out(step)
+            answer = yield carry_out(action)
         except LockedError as error:
-            step, left = replace(step, deadline=error.deadline), error.deadline - time.monotonic()
+            action, left = replace(action, deadline=error.deadline), error.deadline - time.monotonic()
             if left <= 2 * LOCK_PAUSES[0]:
                 raise
         else:

@@ -1,4 +1,4 @@
-"""Searches and counts the rows of a list in steps. Each step does bounded work, whatever the size of the store."""
+"""Searches and counts the rows of a list in scans. Each scan does bounded work, whatever the size of the store."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -13,10 +13,10 @@ lazy from rota.sched.store.protocol import Store
 
 
 class Found(NamedTuple):
-    """One step of a search.
+    """The result of one scan of a search.
 
-    after: the place where the next step begins. It is safe in a URL. None if the list has ended.
-    stopped: whether the step has used up its budget before it had `limit` rows.
+    after: the cursor at which the next scan begins. It is safe in a URL. None if the list has ended.
+    stopped: whether the scan has used up its budget before it had `limit` rows.
     reached: if it has stopped, the time up to which it has searched. None if the list is not ordered by a time.
     searched: if it has stopped, about how many rows it has read.
     """
@@ -35,7 +35,7 @@ class Count(NamedTuple):
     exact: bool
 
 
-def _step(store: Store, listing: lists.Listing[Any], after: str | None, *, count: bool = False) -> Plan[Page]:
+def _scan(store: Store, listing: lists.Listing[Any], after: str | None, *, count: bool = False) -> Plan[Page]:
     if after is not None:
         check_text(after, "after", LONGEST)
     which = yield from lists.by_task_name(store, listing.which, unannounced=True)
@@ -62,15 +62,15 @@ def search(  # noqa: PLR0913 - the fields of the request
     after: str | None = None,
 ) -> Plan[Found]:
     """Returns the next rows that match a user's keywords. Raises UsageError for an invalid argument."""
-    return _found((yield from _step(store, _listing(kind, which, state, limit), after)))
+    return _found((yield from _scan(store, _listing(kind, which, state, limit), after)))
 
 
 def count(store: Store, kind: RowKind, which: Mapping[str, Any], *, state: str | None = None) -> Plan[Count]:
-    """Counts the rows that match a user's keywords, as far as one step gets. Raises UsageError for an invalid argument."""
-    page = yield from _step(store, _listing(kind, which, state, None), None, count=True)
+    """Counts the rows that match a user's keywords, in one scan. Raises UsageError for an invalid argument."""
+    page = yield from _scan(store, _listing(kind, which, state, None), None, count=True)
     return Count(len(page.rows) if page.matches is None else page.matches, page.after is None)
 
 
 def causes(store: Store, which: Mapping[str, Any], *, after: str | None = None) -> Plan[Found]:
-    """Groups the dead runs of one step by their causes. If the result has an `after`, older dead runs are left for the next step."""
-    return _found((yield from _step(store, lists.of_causes(which, None), after)))
+    """Groups the dead runs of one scan by their causes. If the result has an `after`, older dead runs are left."""
+    return _found((yield from _scan(store, lists.of_causes(which, None), after)))

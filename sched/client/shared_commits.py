@@ -62,7 +62,7 @@ class SharedCommits:
     def first_try(self, job: NewJob) -> Plan[list[JobRef]]:
         """Tries once to store a job. After Unreachable, the caller repeats the submit alone."""
         me = _Sender(job)
-        batch = yield from self._turn(me)
+        batch = yield from self._wait_to_lead(me)
         if batch:
             yield from self._lead(batch)
         else:
@@ -76,7 +76,7 @@ class SharedCommits:
         refs: list[JobRef] = [me.answer] if me.answer else (yield all_or_none(submit_jobs(self._store, [job])))
         return refs
 
-    def _turn(self, me: _Sender) -> Plan[list[_Sender]]:
+    def _wait_to_lead(self, me: _Sender) -> Plan[list[_Sender]]:
         """Waits until this sender becomes the leader, and returns the senders whose jobs it has to store.
 
         The list is empty if another leader has taken this sender's job.

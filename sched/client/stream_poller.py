@@ -24,7 +24,7 @@ SHORTEST, SHARE, LONGEST = 0.01, 0.02, 0.25
 """The pause before the next read of a stream is this share of its silence, but within these seconds."""
 MOST_ITEMS, PAGE = 20_000, 2_000
 """The most items of one query, and of one page."""
-MOST_PLACES = 1_000
+MOST_POSITIONS = 1_000
 IDLE_SECONDS = 10.0
 """The thread and its connection end after this time without a reader."""
 
@@ -33,7 +33,7 @@ class _Asked(NamedTuple):
     """A reader's request for a page. Unless it `waits`, an empty page is an answer, too."""
 
     future: Future[Page]
-    place: StreamPosition
+    position: StreamPosition
     waits: bool
     since: float
 
@@ -53,9 +53,9 @@ class Poller:
         self._start(store)
         return future
 
-    def page(self, store: Store, place: StreamPosition, pause: float | None) -> Future[Page]:
+    def page(self, store: Store, position: StreamPosition, pause: float | None) -> Future[Page]:
         """The page as it is now. With a pause, the first page after it that has items, or whose run is over."""
-        asked = _Asked(Future(), place, pause is not None, time.monotonic())
+        asked = _Asked(Future(), position, pause is not None, time.monotonic())
         with self._lock:
             self._due[asked] = asked.since + (pause or 0.0)
         self._start(store)
@@ -115,10 +115,10 @@ class Poller:
         now, readers = time.monotonic(), defaultdict["StreamPosition", list[_Asked]](list)
         with self._lock:
             for asked, due in [*self._due.items()] if min(self._due.values(), default=now) <= now else ():
-                if due <= now + _pause(now - asked.since) / 2 and len(readers) < MOST_PLACES:
+                if due <= now + _pause(now - asked.since) / 2 and len(readers) < MOST_POSITIONS:
                     del self._due[asked]
                     if not asked.future.cancelled():
-                        readers[asked.place].append(asked)
+                        readers[asked.position].append(asked)
         return readers
 
     def _read(self, store: Store, connection: StoreConnection) -> bool:

@@ -1,4 +1,4 @@
-"""The iterators of `Client.stream`. They keep their place through an outage, a timeout and a cancel."""
+"""The iterators of `Client.stream`. They keep their position through an outage, a timeout and a cancel."""
 
 import asyncio
 import json
@@ -53,9 +53,9 @@ class _Reader:
             yield (found := poller.run(self._store, looks.ended()))
             found.result()
         while not (self._items or self._is_done):
-            place = StreamPosition(looks.view.id, looks.tick, self._after)
+            position = StreamPosition(looks.view.id, looks.tick, self._after)
             try:
-                yield (asked := poller.page(self._store, place, self._pause))
+                yield (asked := poller.page(self._store, position, self._pause))
                 page, self._outage, self._pause = asked.result(), None, None
                 self._old = page.last if self._old is None else self._old
                 if page.items:

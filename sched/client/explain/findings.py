@@ -61,7 +61,7 @@ def no_scheduler(due: Facts) -> Finding:
     return Finding("no_scheduler", due + say("no_scheduler"), do("scheduler"))
 
 
-def missing_members(due: Facts, queue: str, status: StatusView) -> Iterator[Finding]:
+def missing_nodes(due: Facts, queue: str, status: StatusView) -> Iterator[Finding]:
     """Reports a missing scheduler or worker that a due job or run needs. `due` says since when it is due."""
     if "no_scheduler" in status.degraded:
         yield no_scheduler(due)

@@ -16,7 +16,7 @@ from rota.sched.client.explain.findings import (
     Finding,
     do,
     is_sleep,
-    missing_members,
+    missing_nodes,
     no_scheduler,
     queue_of,
     queue_paused,
@@ -95,7 +95,7 @@ def _in_store(run: Row, status: StatusView, *, due: bool) -> Iterator[Finding]:
     if queue.get("paused"):
         yield queue_paused(queue)
     if due:
-        yield from missing_members(_due(run), run["queue"], status)
+        yield from missing_nodes(_due(run), run["queue"], status)
     if due and queue.get("capped") and not priority_of(run["policy"]):
         yield Finding("queue_full", say("queue_full", queue=run["queue"]), do("status"))
 
@@ -228,7 +228,7 @@ def _retrying(run: Row, status: StatusView, *, stopped: bool) -> list[Finding]:
 
 def _running(run: Row, status: StatusView) -> Finding:
     ago, stop = (run["begun_at"], status.now), _why_last_attempt(run)
-    if not (member := _live_worker(run, status)):
+    if not (worker := _live_worker(run, status)):
         fate = say("ends_cancelled" if stop else "taken_back", owner=run["owner"])
         if not stop and run["losses"] >= SUSPECT_LOSSES:
             fate += say("last_loss", run=run)
@@ -238,12 +238,12 @@ def _running(run: Row, status: StatusView) -> Finding:
     if _works_on(run):
         report, child = run["progress"], bool(stored_field(run["policy"], "child"))
         facts = say("note", run=run, note=report["note"]) if "note" in report else say("works_on", run=run)
-        facts += say("keeps_key" if run.get("order_key") else "keeps_limits", child=child, worker=member)
+        facts += say("keeps_key" if run.get("order_key") else "keeps_limits", child=child, worker=worker)
         return Finding("running", facts + say("a_minute"), do("status"))
-    facts = say("running", run=run, ago=ago, worker=member)
+    facts = say("running", run=run, ago=ago, worker=worker)
     if cause := status.causes.get(CONNECTION_LIMIT):
         return Finding("running", facts + say("no_connection", cause=cause) + stop, do("doctor"))
-    facts += say("heartbeat", seconds=member["beat_s"]) + (stop or say("recovers"))
+    facts += say("heartbeat", seconds=worker["beat_s"]) + (stop or say("recovers"))
     if run.get("cancel_requested"):
         return Finding("running", facts + say("asked_to_stop"), do("status"))
     return Finding("running", facts, do("cancel", run=run))

@@ -341,7 +341,7 @@ _FORMS: dict[str, Callable[..., str]] = {
     "why_paused": why_paused,
     "overdue": lambda expected: _sentence(overdue_text(expected)),
     "failure": lambda error: f"failed with {error['type']}: {error['message']}" if error.get("type") else "did not finish",
-    "worker": lambda member: f"worker {member['id']} on {member['host']} (pid {member['pid']})",
+    "worker": lambda node: f"worker {node['id']} on {node['host']} (pid {node['pid']})",
     "limit": lambda cause: f"{cause['limit']} --key={word(cause['key'])}" if cause.get("of_key") else cause["limit"],
     "limits": lambda names: " and ".join(f"limit {name}" for name in names),
     "jobs": lambda number: "one job" if number == 1 else f"{'about ' * (number > COUNTED)}{number:,} jobs",

@@ -3,7 +3,7 @@
 from datetime import datetime
 
 from rota.sched.base.errors import RotaError
-from rota.sched.client.explain.findings import Finding, do, job_name, missing_members, queue_of, queue_paused, say
+from rota.sched.client.explain.findings import Finding, do, job_name, missing_nodes, queue_of, queue_paused, say
 from rota.sched.model.declared_schedules import schedule_in, stored_schedule
 from rota.sched.model.paused import at_resume
 from rota.sched.model.urgent import priority_of
@@ -30,7 +30,7 @@ def blocked(job: Row, status: StatusView) -> list[Finding]:
     if waits_for(job) in AWAITED or (job["next_run_at"] or "") > status.now:
         return found
     due = () if resume else say("job_due", at=job["next_run_at"])
-    found += missing_members(due, job["queue"], status)
+    found += missing_nodes(due, job["queue"], status)
     if priority := priority_of(job["policy"]):
         if queue.get("capped") and not found:
             return [Finding("due", due + say("urgent", priority=priority), do("status"))]
