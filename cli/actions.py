@@ -230,7 +230,7 @@ ACTIONS: dict[str, Action] = {
             Input("key", "Limit key", hint="such as a customer or tenant"),
             Input("running", "Concurrent runs", hint="at most"),
             Input("rate", "Rate", hint="at most, such as 10/s, 100/m or 5/h"),
-            Input("weight", "Weight", hint="the runs that this limit key starts in each of its turns"),
+            Input("weight", "Weight", hint="the runs that this limit key starts in each round"),
             Input("open", "Open", hint="cron expressions, such as * 9-17 * * mon-fri", group=_HOURS, separator=";"),
             Input(
                 "closed", "Closed", hint="such as * 2-3 * * sun; separate several with ;", group=_HOURS, separator=";"

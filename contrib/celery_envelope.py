@@ -1,4 +1,4 @@
-"""Reads the *envelope*, the argument in which a job keeps the rest of Celery's message (`celery/messages.py`). Pure.
+"""Reads the argument `_celery`, in which a job keeps the envelope of Celery's message (`celery/messages.py`). Pure.
 
 This is the adapter's `Reader` (`sched/model/hosted_tasks.py`). It is outside the adapter's package, because that imports
 Celery, and `rota show` has to work without Celery.

@@ -1,4 +1,4 @@
-"""`rota backfill`."""
+"""`rota backfill` runs the ticks that a schedule has missed."""
 
 from typing import Annotated
 

@@ -294,7 +294,7 @@ def _pause_or_resume(
 
 
 def _of_members(client: Client, done: PauseResult, verb: str) -> str:
-    """Says what has happened to the members of a job (the jobs that it needs or has called), or that they were left alone."""
+    """Says what has happened to the members of a job, or that they were left alone."""
     if done.members is not None:
         return f"; {count_text(done.members, 'member')} {verb}d"
     remedy = f"`rota {verb} {done.id} --members` {verb}s them"

@@ -1,4 +1,4 @@
-"""`rota erase`."""
+"""`rota erase` cancels the jobs of a tenant, and deletes its data."""
 
 import sys
 from contextlib import closing

@@ -61,7 +61,7 @@ def list_(client: Client) -> None:
         "tz": text("The time zone of --open and --closed. Default: UTC.", "ZONE"),
         "calendar": text("--open and --closed name only minutes of this calendar's business days.", "NAME"),
         **KEY,
-        "weight": count("The limit key's share: the runs that it starts per round-robin turn. Default: 1."),
+        "weight": count("The limit key's share: the runs that it starts in each round of the round-robin. Default: 1."),
         "unset": repeated("Remove this rule: running, rate, weight, open or closed. Repeatable.", "RULE"),
     },
     group=group,

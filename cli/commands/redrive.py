@@ -1,8 +1,4 @@
-"""`rota redrive` and `rota discard`.
-
-They process dead runs in batches, with one transaction for each. The first Ctrl-C stops after the current batch, and the second
-stops at once.
-"""
+"""`rota redrive` runs dead runs again, and `rota discard` gives them up."""
 
 import json
 import signal

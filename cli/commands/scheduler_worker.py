@@ -1,4 +1,4 @@
-"""The commands config, migrate, scheduler and worker. A *node* is a scheduler or worker process."""
+"""`rota scheduler` and `rota worker` run a node, `rota migrate` prepares the store, `rota config` prints settings."""
 
 import asyncio
 import os

@@ -1,8 +1,4 @@
-"""Formats jobs and runs for people: the columns of each list, and the details of a job.
-
-A job's *members* are the jobs that it waits for. Jobs with the same *order key* run one at a time, so each waits for
-its *turn*.
-"""
+"""Formats jobs and runs for people: the columns of each list, and the details of a job."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,6 @@
 """Formats the status for `rota status` and `rota top`.
 
-The lines fit into 80 columns, and use up to WIDTH if there is room. A *node* is a scheduler or worker process. An
-order key, whose jobs run one at a time, is *stuck* if its first job keeps the later ones waiting.
+The lines fit into 80 columns, and use up to WIDTH if there is room.
 """
 
 from collections.abc import Iterable, Mapping
@@ -23,7 +22,7 @@ lazy from rota.sched.store.status import StatusView
 ALWAYS = ("succeeded", "dead", "cancelled")
 """The outcomes that are shown even if their count is 0."""
 SHOWN = 3
-"""The most overdue schedules, and the most stuck order keys, that are shown."""
+"""The most overdue schedules that are shown, and the most order keys whose first job keeps the later ones waiting."""
 CLOSED = 10
 """The most closed limits that are shown."""
 WIDTH = 98

@@ -1,7 +1,6 @@
-"""Describes steps, waits and signals, for `rota show` and the page of a job.
+"""Describes steps and signals, for `rota show` and the page of a job.
 
-A *step* is a call of `ctx.step`, whose result is stored. A *wait* is a call of `ctx.sleep` or `ctx.wait_for`, and is
-stored as a step, too. A *signal* is a value that a client sends to end a `ctx.wait_for`.
+Calls of `ctx.sleep` and `ctx.wait_for` are stored as steps, too.
 """
 
 from collections.abc import Iterator, Sequence

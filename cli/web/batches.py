@@ -1,4 +1,4 @@
-"""Gathers the progress and the members of a batch. The members are the jobs that another job waits for."""
+"""Gathers the progress and the members of a batch."""
 
 import shlex
 from collections.abc import Mapping

@@ -253,7 +253,7 @@ async def described(client: AsyncClient, rows: Sequence[Any]) -> list[Row]:
 
 
 async def of_members(client: AsyncClient, members: Sequence[BatchMember]) -> dict[str, Row]:
-    """Returns the job or run of each member (a job that another job waits for), by job id.
+    """Returns the job or run of each member, by job id.
 
     A member is missing if its state has just changed, or its history is gone.
     """

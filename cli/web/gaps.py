@@ -1,4 +1,4 @@
-"""Finds a schedule's *gaps*: the ticks (scheduled times) that it has missed. A dry run of a backfill finds them.
+"""Finds the ticks that a schedule has missed, with a dry run of a backfill.
 
 One page searches a bounded number of ticks, backwards in time. If earlier ticks may have been missed, the page says so,
 and links to the search that goes on.

@@ -194,8 +194,8 @@ async def _confirm(request: Request, fields: Mapping[str, str], back: str) -> Re
         path, _, query = local_address(back).partition("?")
         if not back or path not in SCREENS:
             raise
-        screen = {"path": request.scope.get("root_path", "") + path, "query_string": query.encode()}
-        return await _screen(Request({**request.scope, **screen}), error)
+        target = {"path": request.scope.get("root_path", "") + path, "query_string": query.encode()}
+        return await _screen(Request({**request.scope, **target}), error)
     return await _question(request, context, back)
 
 

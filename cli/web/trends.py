@@ -90,7 +90,7 @@ def _spark(kind: str, values: Sequence[float], label: str) -> Markup:
 
 
 async def queues(desk: Desk, _query: Mapping[str, str]) -> dict[str, Any]:
-    """Gathers the delays of each queue in the last hour. The screen takes its queues, members and limits from the status."""
+    """Gathers the delays of each queue in the last hour. Queues, nodes and limits come from the status."""
     client, charts = desk.client, []
     with suppress(UsageError):  # the store keeps no trends
         now, reports = await client.run(client.store.trends("delays", 60 * HOUR))

@@ -1,6 +1,6 @@
 """The channel of Rota's transport. It turns the message of a task into a job.
 
-All other messages, such as commands and events, go through *mailboxes*: short-lived queues in the store (`mailboxes.py`).
+All other messages, such as commands and events, go through short-lived queues in the store (`mailboxes.py`).
 """
 
 from collections.abc import Callable

@@ -1,8 +1,8 @@
 """The bootstep with which Celery's worker gets Rota's runs. This code runs in the worker's main process.
 
-The intake starts a *bridge*: a Rota worker in a child process, which begins runs and stores their outcomes
-(`rota.workers.hosted`). It passes each run to the feeder (`feeder.py`). A bridge serves a fixed set of queues and tasks.
-If the set changes, the intake starts a new bridge and *retires* the old one, which finishes its runs but takes no more.
+It starts a Rota worker in a child process, which begins runs and stores their outcomes (`Bridge` in
+`rota.workers.hosted`). It passes each run to `feeder.py`. A bridge serves a fixed set of queues and tasks. If the set
+changes, the bootstep starts a new bridge. The old one finishes its runs, but takes no more.
 """
 
 import logging

@@ -1,7 +1,6 @@
 """Keeps Celery's short-lived queues in the store: those of commands, replies, events, broadcasts and `rpc://` results.
 
-Each such queue is a *mailbox*, which expires unless its consumer renews its lease. A message is stored only if a
-mailbox exists for it.
+A mailbox expires unless its consumer renews its lease. A message is stored only if a mailbox exists for it.
 """
 
 import os

@@ -1,7 +1,7 @@
 """Converts Celery's messages to the arguments of jobs, and back. It does no I/O.
 
 A job stores its task's arguments by name, so that people can read them, and filters and limits can use them. Everything
-else is in the argument `_celery`, the *envelope*:
+else is in an envelope, the argument `_celery`:
 
     positional  the names of the arguments that were given by position
     orders      an empty list. 0.6 has listed the keys of each dict that was not sorted here, or has left it out if all were

@@ -25,9 +25,7 @@ lazy from rota.sched.model.attempts import End
 
 @dataclass(eq=False)
 class Taken:
-    """An attempt that Celery's worker has received from a bridge.
-
-    A bridge is the child process that begins runs and stores their outcomes (`rota.workers.hosted`).
+    """An attempt that Celery's worker has received from a `Bridge` (`rota.workers.hosted`).
 
     tag: the delivery tag of the task's message.
     ended: a callback, which is called once, in any thread, when the attempt no longer needs a place in the pool.

@@ -1,7 +1,7 @@
 """`atomic`: a transaction of Django whose last statement completes the run, as that of `ctx.transaction()` does.
 
-The *completion* is the statement that stores the run as succeeded. It runs on Django's own connection, so the ORM keeps
-its user, its settings and its types.
+That statement stores the run as succeeded. It runs on Django's own connection, so the ORM keeps its user, its settings
+and its types.
 """
 
 import inspect

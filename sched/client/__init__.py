@@ -1,5 +1,4 @@
 """The clients, with which programs submit, inspect and change jobs.
 
-A *plan* is a generator that yields the transactions and pauses of one request, for either client to run (`plans.py`).
-A *tick* is a time for which a job is scheduled.
+Each request is written once, as a `Plan` that both `Client` and `AsyncClient` can run (`plans.py`).
 """

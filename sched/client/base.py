@@ -1,4 +1,4 @@
-"""The base of `Client` and `AsyncClient`: their settings, and decorators that turn a plan into a method."""
+"""The base of `Client` and `AsyncClient`: their settings, and decorators that turn a `Plan` into a method."""
 
 import socket
 from collections.abc import Callable, Coroutine

@@ -1,4 +1,4 @@
-"""`Client` and `AsyncClient`, which differ only in how they run a plan.
+"""`Client` and `AsyncClient`, which differ only in how they carry out requests (`plans.py`).
 
 `read_methods.py`, `write_methods.py` and `limit_methods.py` define each request once, as a plan.
 """
@@ -59,10 +59,11 @@ class Requests(ReadMethods, WriteMethods, LimitMethods, CalendarMethods):
 class Client(Requests, Blocking):
     """A client for submitting and managing jobs. `Client.open` creates one.
 
-    Threads can share a client. They take turns on one connection, and open more, up to 32, while requests are slow or wait for
-    locks. On Postgres, at most three connections wait for locks, and further requests try again from time to time. Simultaneous
-    submits of small one-off jobs can share a commit, but not with `order_key`, `needs`, "keep" or "replace". After a fork, the
-    child process opens its own connection. If a proxy or a restart has closed the connection, the next request opens a new one.
+    Threads can share a client. They use one connection, one at a time, and open more, up to 32, while requests are slow
+    or wait for locks. On Postgres, at most three connections wait for locks, and further requests try again from time
+    to time. Simultaneous submits of small one-off jobs can share a commit, but not with `order_key`, `needs`, "keep" or
+    "replace". After a fork, the child process opens its own connection. If a proxy or a restart has closed the
+    connection, the next request opens a new one.
     """
 
     def __init__(self, store: Store, name: str | None = None, timeout: Duration = PATIENCE) -> None:

@@ -59,7 +59,7 @@ class LimitMethods(Base):
             rate: the most starts, such as "10/s".
             open, closed: the opening hours of the whole limit, as for `Limit`.
             key: set the rules only for this limit key. "" stands for the runs without one.
-            weight: the runs that this limit key starts in each of its turns.
+            weight: the runs that this limit key starts in each round of the round-robin among the keys.
             unset: the names of rules to remove, such as ["rate"]. Those of the code then apply again.
             connection: changes the limit in a transaction of yours, as for `submit`. Schedulers wait until that transaction ends,
                 so make this call its last statement.

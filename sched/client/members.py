@@ -1,7 +1,6 @@
 """Lists, cancels and pauses the members of a job, as plans (`plans.py`).
 
-The *members* of a job are the jobs that it waits for (`needs`), and that job is their *waiter*. A member can have
-members, too. The children that a job has called with `ctx.call` count as its members.
+A member can have members, too. The children that a job has called with `ctx.call` count as its members.
 """
 
 from collections.abc import Callable, Collection, Sequence

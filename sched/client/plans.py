@@ -1,8 +1,8 @@
-"""Plans: the steps of a client's requests, without any I/O.
+"""Lets `Client` and `AsyncClient` share the code of each request: a `Plan`, which is a generator without any I/O.
 
-Plans let `Client` and `AsyncClient` share the code of each request (`sched/client/client.py`). A plan is a generator.
-Each step that it yields is a transaction, a tuple of the caller's own connection and a transaction, a number of seconds
-to wait, or a `Nap`. The client executes the step and sends the result back. The plan returns the result of the request.
+A plan yields actions: a transaction, a tuple of the caller's own connection and a transaction, a number of seconds to
+wait, or a `Nap`. The client (`client.py`) carries out each action and sends the result back. The plan returns the
+result of the request.
 """
 
 import time

@@ -1,7 +1,7 @@
-"""Group commit: lets the threads that share a client, or the tasks of one event loop, store their jobs in one transaction.
+"""Group commit: lets the threads that share a client, or the tasks of an event loop, store jobs in one transaction.
 
-Otherwise each sender would wait for the commits of all others. One sender at a time is the *leader*: it stores its own
-job, and the jobs of waiting senders. It takes only about half of all senders, so that the other half can prepare their
+Otherwise each sender would wait for the commits of all others. One sender at a time leads: it stores its own job, and
+the jobs of waiting senders. The leader takes only about half of all senders, so that the other half can prepare their
 next jobs while the store waits for its disk. Each sender gets the result or the error that it would have got alone.
 """
 

@@ -1,7 +1,7 @@
 """Parses the commands that services publish to the exchange `rota.submit`. It does no I/O.
 
-In a submit, `needs` lists the jobs that the new job waits for, its *members*. `on_conflict` says what happens if the
-idempotency key belongs to another job: `refuse` the submit, `keep` that job, or `replace` it.
+In a submit, `needs` lists the members of the new job. `on_conflict` says what happens if the idempotency key belongs to
+another job: `refuse` the submit, `keep` that job, or `replace` it.
 """
 
 import hashlib

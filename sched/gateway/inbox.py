@@ -5,8 +5,8 @@ While an inbox works on a batch, new messages collect for the next one. It ackno
 - If the store is unreachable, the inbox keeps the batch and retries. It returns the batch to the queue before the
   broker's ack timeout expires.
 - If the broker's channel closes, the inbox drops the batch, because the broker delivers the messages again.
-- An *ordered* inbox is the only consumer of its queue. It returns a batch by handing the whole queue over to another
-  scheduler, so that no later message overtakes.
+- If `ordered` is set, the inbox is the only consumer of its queue. It returns a batch by handing the whole queue over
+  to another scheduler, so that no later message overtakes.
 """
 
 import asyncio

@@ -2,16 +2,15 @@
 
 One scheduler at a time takes the commands, in the order of their queue. The others stand by.
 
-Successive submits of a batch are stored with one statement. But a job with `needs`, the jobs that it waits for, has a
-transaction of its own. A message is acknowledged only after the store's commit. If a submit, signal, update,
-redrive or trigger is delivered again, its idempotency key prevents a second effect.
+Successive submits are stored with one statement, but a job with `needs` has a transaction of its own. A message is
+acknowledged only after the store's commit. If a submit, signal, update, redrive or trigger is delivered again, its
+idempotency key prevents a second effect.
 
-Jobs with the same *order key* run in the order of their submits. So a submit locks its order key until it commits, and
-a command may have to wait for a user's open transaction that has submitted a job with that key.
+A submit locks its order key until it commits, because the jobs of that key run in the order of their submits. So a
+command may have to wait for a user's open transaction that has submitted a job with that key.
 
 A failed command does not affect the others. Its sender gets the reason as the answer. Without a usable `reply_to`, the
-command is *parked*: it moves to a queue in which an operator can inspect and replay it (`rota parked`). The
-parked copy has no plain secrets.
+command moves to a queue in which an operator can inspect and replay it (`rota parked`). That copy has no plain secrets.
 """
 
 import asyncio

@@ -1,11 +1,11 @@
-"""Tells AMQP senders how their jobs have ended: in the answer to `job.get`, and in the *notice* that `notify` asks for.
+"""Tells AMQP senders how their jobs have ended: in the answer to `job.get`, and in the notice that `notify` asks for.
 
-A submit with `notify` stores a *recipient* with its job. The transaction that ends the run makes that recipient due. A scheduler
-then reads the run and publishes the notice. It deletes the recipient only after the broker's confirm, and keeps that of a dead run
-for the end that follows a redrive or a discard.
+A submit with `notify` stores a `Recipient` with its job. The transaction that ends the run makes that recipient due. A
+scheduler then reads the run and publishes the notice. It deletes the recipient only after the broker's confirm, and
+keeps that of a dead run for the end that follows a redrive or a discard.
 
-The scheduler also checks each recipient after growing pauses. That repeats a notice which its queue has refused. It also finds an end
-whose transaction could not see the recipient, because a repeated submit added it at the same time.
+The scheduler also checks each recipient after growing pauses. That repeats a notice which its queue has refused. It
+also finds an end whose transaction could not see the recipient, because a repeated submit added it at the same time.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """`rota doctor` checks the store, the nodes, and the clocks and time zone rules of their hosts.
 
-A *node* is a scheduler or worker process. `broker.py` checks the broker.
+`broker.py` checks the broker.
 """
 
 import asyncio

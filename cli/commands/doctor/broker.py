@@ -1,8 +1,6 @@
 """The checks of `rota doctor` for the broker. It reads a few messages, which keep their places in the queues.
 
-A *dispatch number* is the number that the store gives to each message of a run. If a message has a higher one than the
-store has reached, the store was restored from a backup. A *parked* message is one that Rota could not use, and has
-moved to a separate queue.
+If a message has a higher dispatch number than the store has reached, the store was restored from a backup.
 """
 
 from collections import Counter

@@ -1,6 +1,6 @@
 """Explains the runs of a job that have ended. Pure.
 
-A *tick* is a time for which a job is scheduled. History has one row for a *series* of consecutive skipped ticks.
+History has only one row for a series of consecutive skipped ticks.
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Defines `Finding`, a reason before it has words, and the findings that apply to both jobs and runs. Pure."""
+"""Defines `Finding`, a reason that is not yet formatted, and the findings that apply to both jobs and runs. Pure."""
 
 from collections.abc import Iterator
 from typing import Any, NamedTuple

@@ -1,7 +1,6 @@
 """Explains what a live run waits for. Pure.
 
-A run is *held* while it waits in the store for a limit, for an earlier run, or for its job to be resumed. A row has
-`ready_at` while the run has no message in the broker: from that time on, a scheduler may publish one.
+A row has `ready_at` while the run has no message in the broker: from that time on, a scheduler may publish one.
 """
 
 import json
@@ -264,10 +263,7 @@ def _works_on(run: Row) -> bool:
 
 
 def full_gates(run: Row) -> list[list[str]]:
-    """Returns the concurrency limits that block a held run, because they have no free slot.
-
-    Each is a *gate*: `[limit, key]`, the limit's name and the run's key under that limit, such as its tenant.
-    """
+    """Returns the gates that hold a run because they have no free slot, each as `[limit, key]`."""
     causes = (run["waits"].get("all") or [run["waits"]]) if run["state"] == "held" else []
     full = {cause["limit"] for cause in causes if cause.get("kind") == "running"}
     return [gate for gate in (run["limits"] or [])[1:] if gate[0] in full]

@@ -1,4 +1,4 @@
-"""Explains a job (the *waiter*) that waits for other jobs (its *members*). Pure."""
+"""Explains a job that waits for its members. Pure."""
 
 from rota.sched.client.explain.ended import PLAIN, redrive_of
 from rota.sched.client.explain.ended import dead as of_dead
@@ -23,7 +23,7 @@ def of_waiter(view: JobView, status: StatusView) -> Finding:
 
 
 def of_member(view: JobView, member: str, its: Finding) -> Finding:
-    """Turns the finding that explains a member into one that explains why the waiter waits."""
+    """Turns the finding that explains a member into one that explains why the job that needs it waits."""
     assert view.needs is not None
     if (its.code, its.action) == ("paused", "resume") and view.needs["states"].get("paused", 0) > 1:
         its = its._replace(remedy=do("resume_members", job=view.id))
@@ -31,7 +31,7 @@ def of_member(view: JobView, member: str, its: Finding) -> Finding:
 
 
 def with_dead_member(finding: Finding, member: JobView) -> Finding:
-    """If a plain redrive cannot help a dead member, replaces the waiter's remedy with the member's own."""
+    """If a plain redrive cannot help a dead member, replaces the waiting job's remedy with the member's own."""
     refused = next((run for run in member.dead if redrive_of(run) != PLAIN), None)
     if finding.code != "dead_member" or refused is None or not finding.offers_redrive:
         return finding

@@ -1,7 +1,4 @@
-"""Explains a job that waits for its turn, and a dead job that blocks its order key. Pure.
-
-Jobs with the same *order key* run one at a time. A job's *turn* comes when the earlier jobs of its key have ended.
-"""
+"""Explains a job that waits for its turn, and a dead job that blocks its order key. Pure."""
 
 from rota.sched.client.explain.findings import Facts, Finding, do, no_scheduler, say
 lazy from rota.sched.store.status import StatusView

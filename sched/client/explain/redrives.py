@@ -37,7 +37,7 @@ def with_redrives(store: Store, runs: Sequence[Row], depth: int = 0) -> Queries[
 
 
 def _is_of_0_5(rows: Sequence[Step]) -> bool:
-    """Whether version 0.5 has stored a run's latest step. It stored no turns, and noted no effects outside the steps."""
+    """Whether 0.5 has stored a run's latest step. It stored no outcome numbers, and noted no effects outside steps."""
     latest = max((row for row in rows if not row.is_timer), key=lambda row: row.number, default=None)
     return latest is not None and latest.after_outcome is None
 

@@ -1,6 +1,6 @@
 """Encodes the commands of `BrokerClient`, and decodes their answers, without I/O.
 
-`gateway/commands.py` is the server side. A job's *members* are the jobs that it waits for, which `needs` lists.
+`gateway/commands.py` is the server side.
 """
 
 import json
@@ -70,7 +70,7 @@ def submit(call: Call, when: When, options: Options) -> Request:
 
 @dataclass
 class _Writer:
-    """Builds the body of a submit for a job and its members, the jobs in its `needs`."""
+    """Builds the body of a submit for a job and its members."""
 
     calls: list[tuple[dict[str, Any], Call]] = field(default_factory=list)
     seen: set[Submission] = field(default_factory=set)
