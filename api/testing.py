@@ -171,8 +171,8 @@ def _next_room(store: SandboxStore) -> Queries[datetime | None]:
     None if never.
     """
     now = yield from store.clock()
-    turns = yield from store.next_starts(now, 1)
-    wait = 0.0 if turns.take else turns.soonest
+    admission = yield from store.next_starts(now, 1)
+    wait = 0.0 if admission.take else admission.soonest
     return None if wait == math.inf else now + timedelta(seconds=wait)
 
 
@@ -464,9 +464,8 @@ class Sandbox:
         variables = copy_context()
         for variable, value in self._set_by_hooks.items():
             variables.run(variable.set, value)
-        attempt.execution.variables = variables = StartVariables(
-            variables, lambda _, coroutine: self._await(coroutine)
-        ).copy()
+        variables = StartVariables(variables, lambda _, coroutine: self._await(coroutine)).copy()
+        attempt.execution.variables = variables
         return partial(variables.run, RunContext(attempt, self._pools, EndlessLease()).invoke)  # type: ignore[arg-type]
 
     def _await(self, coroutine: Coroutine[Any, Any, Any], variables: Variables | None = None) -> Any:

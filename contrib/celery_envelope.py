@@ -1,4 +1,4 @@
-"""Reads the *envelope*, the argument in which a job keeps the rest of Celery's message (`celery/messages.py`). Pure.
+"""Reads the argument `_celery`, in which a job keeps the envelope of Celery's message (`celery/messages.py`). Pure.
 
 This is the adapter's `Reader` (`sched/model/hosted_tasks.py`). It is outside the adapter's package, because that imports
 Celery, and `rota show` has to work without Celery.
@@ -107,8 +107,8 @@ def as_sent(value: Any, envelope: Mapping[str, Any]) -> Any:
     lists = (list(map(str, as_array(each))) for each in as_array(envelope.get("orders")))
     orders = {frozenset(keys): keys for keys in lists}
 
-    def ordered(members: dict[str, Any]) -> dict[str, Any]:
-        return {key: members[key] for key in orders.get(frozenset(members)) or sorted(members)}
+    def ordered(entries: dict[str, Any]) -> dict[str, Any]:
+        return {key: entries[key] for key in orders.get(frozenset(entries)) or sorted(entries)}
 
     return json.loads(json.dumps(value), object_hook=ordered)
 

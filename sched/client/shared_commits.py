@@ -1,7 +1,7 @@
-"""Group commit: lets the threads that share a client, or the tasks of one event loop, store their jobs in one transaction.
+"""Group commit: lets the threads that share a client, or the tasks of an event loop, store jobs in one transaction.
 
-Otherwise each sender would wait for the commits of all others. One sender at a time is the *leader*: it stores its own
-job, and the jobs of waiting senders. It takes only about half of all senders, so that the other half can prepare their
+Otherwise each sender would wait for the commits of all others. One sender at a time leads: it stores its own job, and
+the jobs of waiting senders. The leader takes only about half of all senders, so that the other half can prepare their
 next jobs while the store waits for its disk. Each sender gets the result or the error that it would have got alone.
 """
 
@@ -48,7 +48,7 @@ class SharedCommits:
         self._leader: _Sender | None = None
         self._last_size = 0
         self._queues: set[str] = set()
-        """The queues that certainly exist. A user's open transaction may be creating any other, and so have locked it."""
+        """The queues known to exist. A user's open transaction may be creating any other, and so have locked it."""
 
     def accepts(self, job: NewJob) -> bool:
         """Whether a job may share a commit, which it may only if it cannot block the other jobs.
@@ -62,7 +62,7 @@ class SharedCommits:
     def first_try(self, job: NewJob) -> Plan[list[JobRef]]:
         """Tries once to store a job. After Unreachable, the caller repeats the submit alone."""
         me = _Sender(job)
-        batch = yield from self._turn(me)
+        batch = yield from self._wait_to_lead(me)
         if batch:
             yield from self._lead(batch)
         else:
@@ -76,7 +76,7 @@ class SharedCommits:
         refs: list[JobRef] = [me.answer] if me.answer else (yield all_or_none(submit_jobs(self._store, [job])))
         return refs
 
-    def _turn(self, me: _Sender) -> Plan[list[_Sender]]:
+    def _wait_to_lead(self, me: _Sender) -> Plan[list[_Sender]]:
         """Waits until this sender becomes the leader, and returns the senders whose jobs it has to store.
 
         The list is empty if another leader has taken this sender's job.

@@ -1,4 +1,4 @@
-"""Defines `Finding`, a reason before it has words, and the findings that apply to both jobs and runs. Pure."""
+"""Defines `Finding`, a reason that is not yet formatted, and the findings that apply to both jobs and runs. Pure."""
 
 from collections.abc import Iterator
 from typing import Any, NamedTuple
@@ -61,7 +61,7 @@ def no_scheduler(due: Facts) -> Finding:
     return Finding("no_scheduler", due + say("no_scheduler"), do("scheduler"))
 
 
-def missing_members(due: Facts, queue: str, status: StatusView) -> Iterator[Finding]:
+def missing_nodes(due: Facts, queue: str, status: StatusView) -> Iterator[Finding]:
     """Reports a missing scheduler or worker that a due job or run needs. `due` says since when it is due."""
     if "no_scheduler" in status.degraded:
         yield no_scheduler(due)
