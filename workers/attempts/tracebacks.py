@@ -11,7 +11,8 @@ STACK = "_rota_stack"
 """An error can have the frames of another process under this attribute. They replace its own."""
 
 _CALLERS = (
-    *("rota.sched", "rota.workers", "asyncio", "concurrent.futures", "contextlib", "asgiref"),
+    *("rota", "rota.contrib", "rota.sched", "rota.workers"),  # in a checkout, each is a folder of its own
+    *("asyncio", "concurrent.futures", "contextlib", "asgiref"),
     *("django.tasks", "django_tasks", "sentry_sdk", "sqlalchemy", "psycopg", "pymysql"),
     *(each.app_module.partition(".")[0] for each in ADAPTERS),
 )
@@ -43,4 +44,4 @@ def traceback_of(error: BaseException) -> str:
 
 def calls_handler(frame: FrameSummary) -> bool:
     """Whether a frame belongs to Rota's call of a handler."""
-    return frame.filename.endswith(os.path.join("workers", "running", "call_handler.py"))  # noqa: PTH118 - no file is opened
+    return frame.filename.endswith(os.path.join("workers", "execution", "call_handler.py"))  # noqa: PTH118 - no file is opened
