@@ -179,9 +179,7 @@ class Pipeline:
             batch = self._outbox[:BATCH]
             try:
                 with self.stats.stalls.watch("end", "unsettled", "it cannot store the outcomes of runs"):
-                    await self._breakers.send(
-                        self.store, self.end_connection
-                    )  # comes first, because the ends free slots
+                    await self._breakers.send(self.store, self.end_connection)  # first, because the ends free slots
                     refused = await self._write(batch)
             except Unreachable as error:  # some of the ends may have been stored anyway
                 log.warning("the outcomes of %s runs are waiting for the store: %s", len(batch), error)
@@ -285,11 +283,7 @@ class Pipeline:
             begun = sorted(begun, key=lambda run: places[run.key])
         attempts = [
             Attempt(
-                batch[run.key],
-                run,
-                pick(self.handlers[run.handler], batch[run.key].queue),
-                now,
-                unknown_after=after,
+                batch[run.key], run, pick(self.handlers[run.handler], batch[run.key].queue), now, unknown_after=after
             )
             for run in begun
         ]
@@ -479,9 +473,7 @@ class Pipeline:
             self._end(attempt, end.as_cancelled())
             return
         self.slots.free([attempt])
-        if (
-            standing.state is None and attempt.writes.commit == "sent"
-        ):  # its block has committed, but the answer was lost
+        if standing.state is None and attempt.writes.commit == "sent":  # the answer to its block's commit was lost
             self.stats.ended("succeeded")
         elif standing.state is None and attempt.end_sent:  # an earlier try has ended the run, but the answer was lost
             self.stats.ended(end.kind)

@@ -68,7 +68,10 @@ class DeliveredRun:
 class Attempt:
     """A run that the store has assigned to this worker, until its end is stored. Times come from the monotonic clock.
 
-    The worker's pipeline owns these fields:
+    Four parts have the rest of its state (`parts.py`). An isolated process works on a copy, and reports some changes to
+    the worker (`REPORTED` in `execution/isolated_child.py`).
+
+    These fields are set before the handler starts, and then stay the same:
 
     began: when the store assigned the run.
     policy: the job's own options, which override those of the handler.
@@ -76,23 +79,28 @@ class Attempt:
         this many seconds of that, the run is dead.
     is_trial: `rota check` resumes the run up to its last stored call, without any effect (`execution/trial_resume.py`).
     crashes: a sandbox loses the worker before the outcome is stored.
-    cancelled: a user has requested a cancel.
-    end_sent: the worker has tried to store the end before. That try may have succeeded without an answer.
-    error: the exception that made the run dead. It is logged once the store has recorded the death.
     secrets: hides the secret arguments in logs and errors, while the attempt exists.
 
-    The handler's side reports these to the pipeline, also from another process:
+    The pipeline sets `ownership` and these:
 
-    progress: JSON text.
+    cancelled: a user has requested a cancel. A host also sets it, in its own copy of the attempt.
+    end_sent: the worker has tried to store the end before, perhaps with success. `Committers` also sets it.
+    error: the exception that made the run dead. It is logged once the store has recorded the death. `judge` and
+        `end_alone` set it if the result or the writes cannot be stored.
+
+    `ctx.progress` sets this, and so does the worker while the end waits for a lock or for code that is still running:
+
+    progress: JSON text. The pipeline clears it once the store has it.
+
+    `commits/transaction.py` sets these:
+
     superseded: the store has rejected a write of the handler, because the run no longer belongs to this attempt.
     lingered: when Rota has failed the attempt, because it had not returned in time after its block. 0 if it has not.
 
-    `workers/steps` sets these:
+    `workers/steps` sets these, and changes `run` through `renewed`:
 
-    steps: the attempt's `Steps`, from the first step or wait until the handler has ended.
+    steps: the attempt's `Steps`, from the first step or wait until `handler_ended`.
     halt: set once the attempt has to end, for a sleep, a step's retry, a hand-over, or because Rota has refused a step.
-
-    The other state is in four parts, each with its own owner (`parts.py`).
     """
 
     delivered: DeliveredRun
@@ -103,13 +111,15 @@ class Attempt:
     unknown_after: float = 3600.0
     is_trial: bool = False
     crashes: bool = False
+    secrets: KnownSecrets | None = None
+
     ownership: Ownership = "owned"
     cancelled: bool = False
     end_sent: bool = False
     error: BaseException | None = None
-    secrets: KnownSecrets | None = None
 
     progress: str | None = None
+
     superseded: bool = False
     lingered: float = 0.0
 
@@ -225,16 +235,10 @@ class Attempt:
     @property
     def plain(self) -> bool:
         """Whether the attempt has nothing to store or report besides its end."""
-        used = (
-            self.writes.in_doubt
-            or self.writes.block
-            or self.superseded
-            or self.output.result
-            or self.halt
-            or self.output.stream
-        )
-        untouched = not used and self.writes.commit != "confirmed" and self.ownership == "owned"
-        return untouched and self.writes.pending is NOTHING and self.handler.limit is None
+        writes, output = self.writes, self.output
+        used = writes.in_doubt or writes.block or self.superseded or output.result or self.halt or output.stream
+        untouched = not used and writes.commit != "confirmed" and self.ownership == "owned"
+        return untouched and writes.pending is NOTHING and self.handler.limit is None
 
     @property
     def inheritance(self) -> Inheritance | None:

@@ -1,4 +1,4 @@
-"""The parts of an attempt's state, each of which belongs to one package of the worker."""
+"""The four parts of an attempt's state: the call of its handler, its writes, its output, and facts for a resume."""
 
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -22,7 +22,8 @@ given_up: its thread or coroutine did not end in time, and may still be running.
 Commit = Literal["none", "sent", "confirmed"]
 """The state of the commit with which the handler's process stores the run's outcome, after the handler has ended.
 
-`sent` means that the store has not answered, so the commit may or may not have succeeded.
+`sent` means that the store has not answered, so the commit may or may not have succeeded. A step sets its own to
+`confirmed` when it ends in any way, so that its threads and tasks can write nothing more.
 """
 
 
@@ -73,19 +74,28 @@ class FailedStep(NamedTuple):
 
 @dataclass(eq=False, slots=True)
 class Execution:
-    """The call of the handler. `workers/execution` owns it.
+    """The call of the handler.
 
+    The code that calls the handler sets these: `workers/execution`, `workers/hosted` or a sandbox.
+
+    phase: `Attempt.handler_ended` sets it for a handler that has ended in time.
     started: when the handler was called.
     took: how long the handler ran, in seconds.
-    variables: the context variables of the run, in which the worker logs the run's errors.
+    variables: the context variables of the run, in which the pipeline logs the run's errors. It then clears them.
     span: its span, if the program uses OpenTelemetry.
     log: the lines that the handler has logged. None until there is a line.
     shared_call: its `SharedCall`, if its handler takes many jobs in one call.
-    unfinished: its calls in executors, and its tasks (`concurrency/left_work.py`).
-    waits_since: when its end has begun to wait for those tasks. 0 if it has not.
+
+    `concurrency/left_work.py` sets these:
+
+    unfinished: the handler's calls in executors, and its tasks.
+    waits_since: when the attempt's end has begun to wait for those tasks. 0 if it has not.
+
+    The adapter of another framework sets these, through `AdaptedRun`:
+
     closed: set once a hosted task has ended. It is the remedy for a hook that still wants to write.
-    joins_block: set if another framework runs the handler. Each block calls it first, to store the tasks that belong to
-        pending writes. It gets the stack that the block exits with its commit or rollback.
+    joins_block: each sync block calls it first, to store the tasks that belong to pending writes. It gets the stack
+        that the block exits with its commit or rollback.
     """
 
     phase: Phase = "active"
@@ -103,22 +113,31 @@ class Execution:
 
 @dataclass(eq=False, slots=True)
 class WriteState:
-    """What commits with the run's completion, or with one step. `workers/commits` owns it, and each step has its own.
+    """The writes that commit with the run's completion. Each step has a `WriteState` of its own (`StepAttempt`).
 
-    checkpoint: JSON text.
-    pending: the writes and jobs that the handler has recorded.
+    `ctx` sets these, and `workers/commits` changes them at a commit or rollback:
+
+    checkpoint: JSON text. It begins as the stored checkpoint of the run or step.
+    pending: the writes and jobs that the handler has recorded. An adapter may discard them.
+
+    The code that calls the handler or step sets this:
+
+    awaited: the handler or step ends in an event loop of Rota, which can commit an async block.
+
+    `workers/commits` sets `commit` and these:
+
     early_jobs: how many jobs were pending when the handler first read or stored its checkpoint. None until then.
     block: the `ctx.transaction()` that is open.
-    awaited: the handler or step ends in an event loop of Rota, which can commit an async block.
-    stored_end: the outcome that the commit has stored.
-    in_doubt: the answer to the commit of a checkpoint or step was lost. Only the next attempt can know where to continue.
+    stored_end: the outcome that a block has stored.
+    in_doubt: the answer to the commit of a checkpoint or step was lost. Only the next attempt can know where to
+        continue. `workers/steps` copies it from a step to its attempt.
     """
 
     checkpoint: str | None = None
     pending: Pending = NOTHING
+    awaited: bool = False
     early_jobs: int | None = None
     block: Block | None = None
-    awaited: bool = False
     commit: Commit = "none"
     stored_end: End | None = None
     in_doubt: bool = False
@@ -126,12 +145,13 @@ class WriteState:
 
 @dataclass(eq=False, slots=True)
 class Output:
-    """What the handler has given to `ctx`, besides its writes (`workers/execution/context.py`).
+    """The output of the handler and its steps, besides their writes. `ctx` sets all fields but `dropped`.
 
-    result: the value that the handler has passed to `ctx.result`, in a tuple because it can be None.
+    result: the value that the handler has passed to `ctx.result`, in a tuple because it can be None. A rollback
+        restores the former value, and the worker clears it once it has the attempt's end.
     stream: its `Stream`, once the run has emitted a value.
     spending: its `Spending`, once the run has called `ctx.spend`.
-    dropped: describes the writes and jobs that a `Snooze`, a `Cancel` or a requested cancel has discarded.
+    dropped: describes the writes and jobs that a `Snooze` or a cancel has discarded. `note_dropped` sets it.
     warned: the warnings that `ctx` has logged.
     """
 
@@ -144,9 +164,14 @@ class Output:
 
 @dataclass(eq=False, slots=True)
 class StepFacts:
-    """What a resume, a retry or a redrive has to know about this attempt. `workers/steps` reads and completes it.
+    """The facts about this attempt that decide whether a resume, a retry or a redrive is safe.
+
+    `ctx` and its blocks set this, also in a handler without steps:
 
     acted: the handler has submitted a job or committed a transaction outside its steps. A resume would repeat that.
+
+    `Steps` sets these, the last two during `Attempt.handler_ended`:
+
     acted_outside: the handler has steps, and has had an effect outside them that a redrive may repeat or contradict.
     had_failed_step: the function of a step has raised an error, so it may have left work behind.
     failed_step: what the handler's error has to do with its steps.

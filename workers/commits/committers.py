@@ -187,10 +187,8 @@ class Committers:
         if not self._wanted(attempt):
             return False
         since = self.since[attempt] = self.since[attempt] or time.monotonic()
-        now, timeout = time.monotonic(), attempt.timeout
-        stopped = attempt.cancelled or (
-            timeout is not None and now > (attempt.execution.started or attempt.began) + timeout
-        )
+        now, timeout, started = time.monotonic(), attempt.timeout, attempt.execution.started or attempt.began
+        stopped = attempt.cancelled or (timeout is not None and now > started + timeout)
         if failure.may_repeat(attempt, since) and not (failure.contended and stopped):
             attempt.progress = _WAITS if failure.contended else attempt.progress
             return True

@@ -29,9 +29,8 @@ def may_wait(attempt: Attempt, since: float) -> bool:
 
     It waits for at most half of the time that was left until its timeout, because a timeout would spend the attempt.
     """
-    left = (
-        math.inf if attempt.timeout is None else (attempt.execution.started or attempt.began) + attempt.timeout - since
-    )
+    started = attempt.execution.started or attempt.began
+    left = math.inf if attempt.timeout is None else started + attempt.timeout - since
     return time.monotonic() - since < min(LONGEST_WAIT, left / 2) and not (attempt.cancelled or attempt.lost)
 
 

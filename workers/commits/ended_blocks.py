@@ -71,9 +71,8 @@ def conclude(attempt: Attempt, value: Any, error: BaseException | None, *, await
     """Stores what the handler has left open, once it and its hooks have ended."""
     if error is not None:
         yield from roll_back(attempt, error, awaited=awaited)
-    elif (
-        attempt.steps and not attempt.writes.block and (request := attempt.steps.last_request())
-    ):  # else the block makes it
+    elif attempt.steps and not attempt.writes.block and (request := attempt.steps.last_request()):
+        # An open block makes this request itself.
         yield from attempt.steps.pools.request(attempt, request, awaited=awaited)
     try:
         yield from _commit(attempt, value, error, awaited=awaited)

@@ -186,10 +186,8 @@ class HandlerTransaction(Joined):
             else:
                 if self._checkpoint is not None:
                     refuse_checkpoint_if_pending(attempt)
-                attempt.writes.block, self._before = (
-                    self,
-                    (attempt.output.result, attempt.writes.checkpoint, attempt.writes.pending),
-                )
+                self._before = attempt.output.result, attempt.writes.checkpoint, attempt.writes.pending
+                attempt.writes.block = self
                 if self._checkpoint is not None:
                     attempt.writes.pending = NOTHING
         self._first = first or self
@@ -233,10 +231,8 @@ class HandlerTransaction(Joined):
     def _mark(self) -> Callable[[], None]:
         """Returns a function that undoes the calls of `ctx` from now on."""
         attempt = self._attempt
-        values, extent = (
-            (attempt.output.result, attempt.writes.checkpoint, self._checkpoint),
-            attempt.writes.pending.extent,
-        )
+        values = attempt.output.result, attempt.writes.checkpoint, self._checkpoint
+        extent = attempt.writes.pending.extent
 
         def undo() -> None:
             if self._takes_calls:

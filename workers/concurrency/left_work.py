@@ -93,9 +93,8 @@ def left_by(attempt: Attempt) -> list[Unfinished]:
     ]
     if not tasks or attempt.only_sleeps:
         return calls
-    seconds = (
-        AFTER_FAILURE if attempt.execution.phase in {"raised", "given_up"} and not attempt.asleep else AFTER_SUCCESS
-    )
+    failed = attempt.execution.phase in {"raised", "given_up"} and not attempt.asleep
+    seconds = AFTER_FAILURE if failed else AFTER_SUCCESS
     attempt.execution.waits_since = attempt.execution.waits_since or time.monotonic()
     if time.monotonic() < attempt.execution.waits_since + seconds:
         return [*calls, *tasks]

@@ -80,7 +80,7 @@ class AdaptedRun:
         return [note[field] for note in notes if field in note]
 
     def join_blocks(self, submit: Callable[[ExitStack], None]) -> None:
-        """Makes each sync block of the handler begin with a call of `submit` (`Attempt.joins_block`)."""
+        """Makes each sync block of the handler begin with a call of `submit` (`Execution.joins_block`)."""
         self.attempt.execution.joins_block = submit
 
     def commit(self, checkpoint: str, first: Callable[[], None]) -> None:

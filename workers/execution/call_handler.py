@@ -145,9 +145,7 @@ def _concluded(attempt: Attempt, invoke: Callable[[], Any]) -> Any:
 
 
 def _conclude(attempt: Attempt, value: Any, error: BaseException | None) -> None:
-    if (
-        attempt.writes.block and attempt.writes.block.ended and attempt.writes.block.is_async
-    ):  # the handler has returned a coroutine
+    if (block := attempt.writes.block) and block.ended and block.is_async:  # the handler has returned a coroutine
         _WAIT.get()(attempt, run_awaited(conclude(attempt, value, error, awaited=True)))
     else:
         run_now(conclude(attempt, value, error, awaited=False))

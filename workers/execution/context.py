@@ -379,11 +379,8 @@ class RunContext(CallingRun, SharingRun):
 
     def _block_on(self, store: Store) -> Block | None:
         """The open block that the requests of a `Client` join, as those of `ctx` do."""
-        return (
-            block
-            if (block := self._attempt.writes.block) and default.is_store_of(self, store, self._pools.store)
-            else None
-        )
+        block = self._attempt.writes.block
+        return block if block and default.is_store_of(self, store, self._pools.store) else None
 
     @contextmanager
     def _submitting(
@@ -592,9 +589,8 @@ class RunContext(CallingRun, SharingRun):
     def _checkpoint(self, value: Any, *, awaited: bool) -> SyncOrAsync[None]:
         attempt, text = self._attempt, results.checkpoint(value)
         self._check_in_time()
-        if (
-            block := attempt.writes.block
-        ):  # a rollback has to undo the checkpoint, and after the commit no attempt reads it
+        if block := attempt.writes.block:
+            # A rollback has to undo the checkpoint, and after the commit no attempt reads it.
             block.replace_checkpoint(text)
         elif not attempt.is_trial:
             refuse_checkpoint_if_pending(attempt)

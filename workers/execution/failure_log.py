@@ -55,9 +55,8 @@ def log_death(attempt: Attempt, end: End, error: BaseException | None) -> None:
 
     If the exception quotes a secret argument, those tools get a stand-in.
     """
-    if not log.isEnabledFor(logging.ERROR) or (
-        attempt.handler.hosted and attempt.execution.started
-    ):  # its host has logged it
+    host_has_logged = attempt.handler.hosted and attempt.execution.started
+    if host_has_logged or not log.isEnabledFor(logging.ERROR):
         return
     stored = json.loads(end.error or "{}")
     if error is not None and not _quotes_secret(attempt, error):

@@ -58,11 +58,17 @@ lazy from rota.sched.node.settings import Settings
 LENGTH = struct.Struct(">I")
 """The length of a JSON message in bytes, which precedes the message."""
 REPORTED = ("commit", "lingered", "superseded", "progress", "renewed")
-"""The fields of an attempt that are reported to the worker as soon as they change, because the process may die at any time."""
+"""The fields that the worker gets as soon as they change, because the process may die at any time.
+
+`commit` is a field of the attempt's `writes`. The worker does not get that of a step.
+"""
 
 
 def order(attempt: Attempt) -> bytes:
-    """Serializes an attempt for the process of its handler. The broker's message stays in the worker."""
+    """Serializes an attempt for the process of its handler, which looks up `handler` and creates `writes` itself.
+
+    The broker's message and the context variables stay in the worker.
+    """
     values = {f.name: getattr(attempt, f.name) for f in fields(attempt) if f.name not in {"handler", "writes"}}
     values["execution"] = replace(attempt.execution, variables=None)
     values["delivered"] = replace(attempt.delivered, delivery=None)
@@ -221,11 +227,8 @@ class _Child:
     def _outlast(self, attempt: Attempt, end: End) -> None:
         if left_by(attempt):
             self._send({"handler ended": True})
-            run_now(
-                outlast(
-                    attempt, self._pools, failed=attempt.execution.phase != "returned", error=attempt.logged(end).error
-                )
-            )
+            failed = attempt.execution.phase != "returned"
+            run_now(outlast(attempt, self._pools, failed=failed, error=attempt.logged(end).error))
 
     def _call(self, attempt: Attempt) -> Any:
         self._attempt = attempt

@@ -48,11 +48,8 @@ class Repeats:
     def numbered(self, attempt: Attempt, store: Store, calls: Mapping[str, object]) -> Iterator[Receipts]:
         """Names the receipts of calls, which come by their ids. If the request fails, its repetition gets the same names."""
         # Code that comes before the first use of the checkpoint runs in each attempt.
-        checkpoint = (
-            None
-            if attempt.writes.early_jobs is None
-            else attempt.writes.checkpoint and json.loads(attempt.writes.checkpoint)
-        )
+        writes = attempt.writes
+        checkpoint = None if writes.early_jobs is None else writes.checkpoint and json.loads(writes.checkpoint)
         place = canonical([attempt.step, checkpoint])
         texts = {each: place + canonical(call) for each, call in calls.items()}
         with ATTEMPT_LOCK:

@@ -87,8 +87,9 @@ class _Later(NamedTuple):
 
 
 class StepAttempt:
-    """An attempt as one step sees it. The attributes in `__slots__` are the step's own, and all others are the attempt's.
+    """An attempt as one step sees it. Only `completed` and the attributes in `__slots__` are the step's own.
 
+    whole: the attempt. All other attributes come from it, so `lost` and `asleep` ignore the step's `writes` and `halt`.
     thread: the thread that calls the function.
     last_request: what has to commit with the step.
     halt: set if Rota has refused a call inside the function, so that the step must not be stored.
@@ -132,9 +133,8 @@ class StepAttempt:
 
     def _traced(self, work: SyncOrAsync[str]) -> SyncOrAsync[str]:
         names = {"rota.run": str(self.run.key), "rota.step.attempt": self.call.attempts + 1}
-        with tracing.step_span(
-            self.execution.span, self.step, names, (Snooze, Cancel, Suspend, asyncio.CancelledError)
-        ):
+        expected = Snooze, Cancel, Suspend, asyncio.CancelledError
+        with tracing.step_span(self.execution.span, self.step, names, expected):
             return (yield from work)
 
     def _in_step(self, function: Function) -> SyncOrAsync[str]:

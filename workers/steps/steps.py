@@ -177,9 +177,7 @@ class Steps(StepState):
         elif isinstance(error, Exception) and not call.left:
             self.refuse(error)
         if call.awaited and self.attempt.halt and running_loop() and (task := asyncio.current_task()):
-            task.add_done_callback(
-                lambda task: task.cancelled() or task.exception()
-            )  # or asyncio would log it as unread
+            task.add_done_callback(lambda task: task.cancelled() or task.exception())  # or asyncio logs it as unread
 
     # Calls and effects in `except` and `finally` blocks (rule 3).
 
@@ -250,9 +248,8 @@ class Steps(StepState):
             has_passed = journal.has_gone_on or (self.attempt.run.cut_off and not self._is_further)
             journal.patches[name] = not has_passed
             note = self.note(journal.seen, patches={name: not has_passed})
-            if (
-                self.calls or self.attempt.writes.block or self.attempt.is_trial
-            ):  # a step or block may hold SQLite's lock
+            may_be_locked = self.calls or self.attempt.writes.block  # a step or block may hold SQLite's lock
+            if may_be_locked or self.attempt.is_trial:
                 self.outcomes.notes.append(note)
             else:
                 self._now(self.keep(Call(name), self.keeping([note])))
