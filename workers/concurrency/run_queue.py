@@ -59,7 +59,7 @@ class Callback:
 class Timer(Callback):
     """A timer of a handler, such as that of `asyncio.sleep` or a timeout.
 
-    key: its name in each attempt: the turn of the outcome before it, its length, and a count.
+    key: its name in each attempt: the latest outcome number before it, its length, and a count.
     alarm: the loop's own timer, once the real time counts.
     is_stored: the store has its deadline.
     """
@@ -106,7 +106,7 @@ class Timer(Callback):
         return anyio is not None and isinstance(getattr(self.function, "__self__", None), anyio.CancelScope)
 
     @property
-    def may_be_blocked(self) -> bool:
+    def may_be_delayed(self) -> bool:
         """Whether it is a sleep or a timeout. Any other timer may serve all runs, as that of a limiter does."""
         return (
             self.is_sleep or self.is_of_anyio or isinstance(getattr(self.function, "__self__", None), asyncio.Timeout)
@@ -188,9 +188,7 @@ class RunQueue:
         self._outcome_number, self.counts = outcome_number, {}
 
     def key_for(self, seconds: float) -> str:
-        length = (
-            f"{round(seconds, 3) * 1.007:.2g}"  # the factor moves round lengths away from the edges of the rounding
-        )
+        length = f"{round(seconds, 3) * 1.007:.2g}"  # the factor moves round lengths away from the rounding's edges
         if len(self.counts) > 1000:
             self._outcome_number, self.counts = -abs(self._outcome_number) - 1, {}
         number = self.counts[length] = self.counts.get(length, 0) + 1
@@ -206,12 +204,12 @@ class RunQueue:
             timer.arm(seconds)
         return timer
 
-    def arm_timers(self, held: Collection[str]) -> None:
-        """Lets the real time of new timers begin, except for those whose keys are `held`."""
+    def arm_timers(self, delayed: Collection[str]) -> None:
+        """Lets the real time of new timers begin, except for those whose keys are in `delayed`."""
         timers = [each for each in self.unarmed if self.timers.get(each.key) is each and not each.alarm]
-        self.unarmed = [each for each in timers if each.key in held and each.may_be_blocked]
+        self.unarmed = [each for each in timers if each.key in delayed and each.may_be_delayed]
         for timer in timers:
-            if not (timer.key in held and timer.may_be_blocked):
+            if not (timer.key in delayed and timer.may_be_delayed):
                 timer.arm(timer.seconds)
 
     def ring(self, timer: Timer, scheduled: int = -1, rounds: int = 0) -> None:
@@ -221,7 +219,7 @@ class RunQueue:
         if self.order:
             self.order.ring(timer)
         elif self.is_open and has_rivals and scheduled != self.scheduled and rounds < 4 * _FEW:
-            # As in a resume, the handler first finishes reacting: a pass of the loop in which it schedules nothing shows that.
+            # As in a resume, the handler first finishes reacting: it has, once a loop iteration schedules nothing.
             self.loop.call_soon(self.ring, timer, self.scheduled, rounds + 1, context=Context())
         else:
             if self.is_open and len(self.rung) < _AT_ONCE:

@@ -19,14 +19,14 @@ class Order(Protocol):
     def replay(self, call: Call) -> SyncOrAsync[None]:
         """Waits until the handler may get a stored outcome. For a stored cancel, it waits until the handler cancels again."""
 
-    def perform[T](self, call: Call, work: SyncOrAsync[T]) -> SyncOrAsync[T]:
-        """Runs the work of a call without an outcome, unless the resume has left its stored path."""
+    def perform[T](self, call: Call, code: SyncOrAsync[T]) -> SyncOrAsync[T]:
+        """Runs the code of a call without an outcome, unless the resume has left its stored path."""
 
-    def take_turn(self, call: Call, *, locks: bool = False) -> SyncOrAsync[None]:
-        """Waits until a call may store its outcome, and sets its turn. `locks`: it has a transaction open."""
+    def wait_to_store(self, call: Call, *, locks: bool = False) -> SyncOrAsync[None]:
+        """Waits until a call may store its outcome, and sets its outcome number. `locks`: it has a block open."""
 
     def park(self, call: Call, why: Step | Halt, seconds: float) -> SyncOrAsync[None]:
-        """Gives up the turn. Returns when the call should try again, after `seconds` at the latest, unless the run sleeps."""
+        """Lets others store first. Returns when the call should try again, within `seconds`, unless the run sleeps."""
 
 
 @dataclass(eq=False, slots=True)
@@ -40,7 +40,7 @@ class Call:
     stored: its result or wait in the store.
     row: the row that has its checkpoint and its error (`sched/model/steps.py`).
     occurrence: how often the handler has called this name in this attempt.
-    number, after_outcome, turn: as in `Step`. It may store its outcome while it `goes_next`.
+    number, after_outcome, outcome_number: as in `Step`. It may store its outcome while it `goes_next`.
     attempts, failed_at: how often its function has failed, and when it first did, on the monotonic clock.
     failure: the error that it is about to raise.
     must_wait: the store has just shown that its stored wait cannot end yet.

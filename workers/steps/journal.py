@@ -40,7 +40,7 @@ class Journal:
 
     with_calls: the names that have rows besides their results.
     ahead: the outcomes and timers that the handler has not got again, in their order.
-    seen: the highest turn that it has got.
+    seen: the highest outcome number that it has got.
     reached: how often it has called each name.
     owed: the rows whose calls it has to meet before anything new begins.
     checkpointed, by_name, met: as in the rows CHECKPOINTED and BY_NAME.
@@ -107,7 +107,7 @@ class Journal:
         return occurrence, self.rows.get(name), row
 
     def pass_to(self, outcome_number: int) -> None:
-        """Forgets the order of the outcomes up to a turn, because the handler has gone past their calls."""
+        """Forgets the order of the outcomes up to this one, because the handler has gone past their calls."""
         for row in [*takewhile(lambda row: row.seen_at <= outcome_number, self.ahead.values())]:
             del self.ahead[row.step_name]
 
@@ -141,11 +141,11 @@ class Journal:
 
     @cached_property
     def _acted(self) -> int:
-        """The latest turn after which the run has gone on. It stores errors and timers only then."""
+        """The highest outcome number after which the run has gone on. It stores errors and timers only then."""
         stored = (row.seen_at for row in self.rows.values() if row.ended_at and row.step_name[0] == " ")
         return max((*(_began_after(row) for row in self.rows.values() if not row.is_timer), *stored), default=0)
 
 
 def _began_after(row: Step) -> int:
-    """Version 0.5 stored no turns, so the numbers stand for them."""
+    """Version 0.5 stored no outcome numbers, so each row's `number` stands in."""
     return row.number - 1 if row.after_outcome is None else row.after_outcome

@@ -184,7 +184,7 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
         ends = deadline(call.row)
         yield from call.order.park(call, call.row, ends - time.monotonic())
     while True:
-        yield from call.order.take_turn(call)
+        yield from call.order.wait_to_store(call)
         calls = calls._replace(
             wait=calls.wait._replace(outcome_number=call.outcome_number, over=time.monotonic() >= ends)
         )
@@ -219,10 +219,10 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
 
 
 def _begin_together(steps: Steps, call: Call, calls: Calls) -> SyncOrAsync[None]:
-    """Lets the first of the gathered calls that gets its turn begin the others, too. A refusal leaves each to itself."""
+    """The first gathered call that may store its outcome begins the others, too. After a refusal, each begins alone."""
     steps.beginning[call] = calls
     try:
-        yield from call.order.take_turn(call)
+        yield from call.order.wait_to_store(call)
         waiting = islice(steps.beginning.items(), TOGETHER) if call in steps.beginning else ()
         group = {each: its for each, its in waiting if not each.cancelled}
     finally:

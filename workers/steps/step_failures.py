@@ -146,8 +146,8 @@ class Failures:
         if failure := self.of(error):
             yield failure
             return
-        members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
-        causes = [failure for each in (*members, error.__cause__) for failure in self._behind(each, seen)]
+        grouped = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
+        causes = [failure for each in (*grouped, error.__cause__) for failure in self._behind(each, seen)]
         yield from causes
         for each in self._behind(error.__context__, seen):
             if each.step.name or (each.step.then and not causes):  # a failed step of an undoing keeps its retries

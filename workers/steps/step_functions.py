@@ -117,10 +117,10 @@ class StepAttempt:
         """The request that stores the step's checkpoint. Its answer is like that of `Store.settle`."""
         keep = self.steps.keeping([self.steps.row_of(self.call)._replace(checkpoint=text)])
 
-        def statements() -> Queries[dict[RunKey, Standing]]:
+        def queries() -> Queries[dict[RunKey, Standing]]:
             return {} if (yield from keep.queries()) else {self.run.key: Standing(None)}
 
-        return keep.with_queries(statements)
+        return keep.with_queries(queries)
 
     def perform(self, function: Function) -> SyncOrAsync[str]:
         """Calls the function and commits. Returns the result as JSON text, or nothing if the store already had one.
@@ -128,22 +128,22 @@ class StepAttempt:
         In an async handler, a sync function runs in a thread, and so does the commit of a transaction that it has opened.
         If the handler cancels such a step, the thread runs on, and commits nothing.
         """
-        work, span = self._in_step(function), self.whole.execution.span
-        return self._traced(work) if span and span.is_recording() else work
+        code, span = self._in_step(function), self.whole.execution.span
+        return self._traced(code) if span and span.is_recording() else code
 
-    def _traced(self, work: SyncOrAsync[str]) -> SyncOrAsync[str]:
+    def _traced(self, code: SyncOrAsync[str]) -> SyncOrAsync[str]:
         names = {"rota.run": str(self.run.key), "rota.step.attempt": self.call.attempts + 1}
         expected = Snooze, Cancel, Suspend, asyncio.CancelledError
         with tracing.step_span(self.execution.span, self.step, names, expected):
-            return (yield from work)
+            return (yield from code)
 
     def _in_step(self, function: Function) -> SyncOrAsync[str]:
         invoke, before = partial(function.function, *function.args, **function.kwargs), IN_STEP.set(self)
         began, awaited = time.monotonic(), self.call.awaited
         try:
             if awaited and not inspect.iscoroutinefunction(called(function.function)):
-                work = self._perform(function, invoke, began, in_thread=True)
-                if not isinstance(text := (yield outlasting(_in_thread(None, run_now, work), self._abandon)), _Later):
+                code = self._perform(function, invoke, began, in_thread=True)
+                if not isinstance(text := (yield outlasting(_in_thread(None, run_now, code), self._abandon)), _Later):
                     return text  # type: ignore[no-any-return]
                 invoke = partial(getattr, text, "value")
             self.writes.awaited = awaited
@@ -184,7 +184,7 @@ class StepAttempt:
             if stream and self.writes.block is None:
                 yield from stream.wait(awaited=self.writes.awaited)
             refuse_if_over(self, self.pools)  # type: ignore[arg-type]
-            yield from self.call.order.take_turn(self.call, locks=self.writes.block is not None)
+            yield from self.call.order.wait_to_store(self.call, locks=self.writes.block is not None)
             end = self.steps.end_of(self.call, text, time.monotonic() - began)
         except BaseException as error:
             with ATTEMPT_LOCK:

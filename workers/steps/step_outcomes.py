@@ -27,7 +27,7 @@ _END = "the end of the handler"
 class Outcomes:
     """The outcomes of one attempt that are not stored yet.
 
-    fired: for each turn, a row and the keys of the timers that have rung after it.
+    fired: for each outcome number, a row and the keys of the timers that have rung after it.
     notes: the rows that have to be stored before anything new begins.
     """
 
@@ -52,9 +52,9 @@ class Outcomes:
         self._fired[-1][1].append(key)
 
     def fail(self, call: Call, error: BaseException, step: FailedStep, row: Step) -> SyncOrAsync[BaseException]:
-        """Gives the error of a call its turn, and returns it. `row` stores it if the handler goes on."""
+        """Gives the error of a call its outcome number, and returns it. `row` stores it if the handler goes on."""
         data = {"error": Packer().error(error), "trace": json.loads(describe(0, error))["traceback"]}
-        yield from call.order.take_turn(call)
+        yield from call.order.wait_to_store(call)
         call.failure = Failure(error, step, row._replace(outcome_number=call.outcome_number), data, task=call.task)
         return error
 

@@ -1,7 +1,7 @@
 """Keeps the calls of an attempt that cannot go on yet, and ends the attempt once nothing else in it can (rule 4).
 
-Such a call is *parked*: a wait that has not ended, a step in the backoff before its retry, or a new step in a worker
-that is stopping. While steps run, a parked call stays in the worker, and goes on there when its time comes.
+It parks a wait that has not ended, a step in the backoff before its retry, and a new step in a worker that is stopping.
+While steps run, a parked call stays in the worker, and goes on there when its time comes.
 
 Rota cannot know whether other pending work will ever end. So a run with such work first stays in its worker for a while,
 and then wakes from time to time. That is its only guess, and a wrong one costs only time.

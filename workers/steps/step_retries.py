@@ -95,7 +95,7 @@ def _continue_attempts(steps: Steps, call: Call) -> SyncOrAsync[None]:
 
 
 def _failed(steps: Steps, call: Call, own: StepAttempt, error: BaseException) -> SyncOrAsync[Halt]:
-    """Returns the backoff before the step's own retry. Otherwise raises the error, once it is the handler's turn to see it."""
+    """Returns the backoff before the step's own retry. Otherwise raises the error, once the handler may get it."""
     attempt, cause = steps.attempt, verdict_in(error)
     attempt.writes.in_doubt |= own.writes.in_doubt
     if attempt.writes.in_doubt or isinstance(cause, Unreachable | Superseded):

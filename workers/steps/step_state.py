@@ -1,6 +1,6 @@
 """What all steps and waits of one attempt share.
 
-If Rota refuses a step, or cannot reach the store, the attempt *halts*: its end is decided, whatever the handler catches.
+If Rota refuses a step, or cannot reach the store, `Attempt.halt` decides the end, whatever the handler catches.
 """
 
 import asyncio
@@ -38,11 +38,11 @@ END = "its end"
 """The name of the call that stands for the return of the handler."""
 _PATIENT_ATTEMPTS = 3
 _SURE_SECONDS = 1.0
-"""An isolated handler does not see the lease. For this long after its begin or its latest step, it trusts that it has the run."""
+"""An isolated handler cannot see the lease. It assumes a valid one for this long after its begin or its latest step."""
 
 
 class StepState:
-    """The counters, calls and requests of an attempt's steps. Generators (`SyncOrAsync`) serve both sync and async handlers.
+    """The counters, calls and requests of an attempt's steps.
 
     deadline: the attempt's timeout, on the monotonic clock.
     thread: the thread that has called the handler.
@@ -70,11 +70,11 @@ class StepState:
         self.journal, self.is_read = Journal(), not attempt.run.has_steps
         self.is_retry = attempt.run.attempt > 1
         self._count = self.bytes = self.number = self.outcome_number = 0
-        """The run's steps and bytes of results, and its highest number and turn."""
+        """The run's steps and bytes of results, and its highest `number` and outcome number."""
         self.calls: dict[Call, None] = {}
         """The calls in progress."""
         self.beginning: dict[Call, Calls] = {}
-        """The new calls of children that wait for their turn, and that may begin in one transaction."""
+        """The new calls of children that are in `wait_to_store`, and that may begin in one transaction."""
         self.checkpoints: dict[str, str | None] = {}
         self.cancelled_calls: dict[str, str] = {}
         """The names of the cancelled calls whose children may not have stopped yet, by the ids of these calls."""
@@ -167,8 +167,8 @@ class StepState:
 
     # Numbers and rows.
 
-    def give_turn(self, call: Call, *, room: int = 0) -> None:
-        """Gives a call its place in the order of outcomes."""
+    def number_outcome(self, call: Call, *, room: int = 0) -> None:
+        """Lets a call store its outcome. `room` numbers before its own stay free for steps that pass it."""
         call.outcome_number = self.outcome_number = self.outcome_number + room + 1
         call.goes_next = True
 
@@ -191,8 +191,8 @@ class StepState:
             return Step(timer_name(self.number), self.number, "", None, json.dumps(fields), after_outcome=after_outcome)
 
     def end_of(self, call: Call, text: str, took: float) -> End:
-        places = {"number": call.number, "outcome_number": call.outcome_number, "after_outcome": call.after_outcome}
-        return self.attempt.end("step", call.name, text, seconds=took, redispatch=self.renews, waits=True, **places)
+        numbers = {"number": call.number, "outcome_number": call.outcome_number, "after_outcome": call.after_outcome}
+        return self.attempt.end("step", call.name, text, seconds=took, redispatch=self.renews, waits=True, **numbers)
 
     def row_of(self, call: Call) -> Step:
         """The row of a call that has no result."""
@@ -218,9 +218,9 @@ class StepState:
     def keep(self, call: Call, request: Transaction[Any]) -> SyncOrAsync[Any]:
         return self.to_the_end(call, self.ask(call, request))
 
-    def to_the_end(self, call: Call, work: SyncOrAsync[Any]) -> SyncOrAsync[Any]:
-        """Runs work that a cancel must not cut off, because the store may do it anyway."""
-        return (yield outlasting(run_awaited(work))) if call.awaited else (yield from work)
+    def to_the_end(self, call: Call, code: SyncOrAsync[Any]) -> SyncOrAsync[Any]:
+        """Runs code that a cancel must not cut off, because the store may do it anyway."""
+        return (yield outlasting(run_awaited(code))) if call.awaited else (yield from code)
 
     def check_lease(self, call: Call) -> SyncOrAsync[None]:
         """Asks the store before a step if the lease may have run out. Another attempt may have taken another path meanwhile."""

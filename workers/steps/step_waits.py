@@ -80,7 +80,7 @@ def _wait(steps: Steps, length: Any, what: str, call: Call, asking: Asking | Non
         ends = deadline(row)
         yield from call.order.park(call, row, ends - time.monotonic())
     while True:
-        yield from call.order.take_turn(call)
+        yield from call.order.wait_to_store(call)
         wait = wait._replace(outcome_number=call.outcome_number, over=time.monotonic() >= ends)
         step: Step = yield from steps.keep(call, decide(steps.store, attempt.run.key, attempt.run.fence, wait, asking))
         if step.ended_at is not None:

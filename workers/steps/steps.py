@@ -233,7 +233,7 @@ class Steps(StepState):
             yield from self.keep(call, self.keeping([note]))
             journal.rows[CHECKPOINTED], journal.checkpointed = note, max(up_to, journal.checkpointed)
 
-    # Other members of `ctx`.
+    # Other methods of `ctx`.
 
     def patched(self, name: str) -> bool:
         """Whether the run comes to this place for the first time. The answer is stored, and stays the same."""
@@ -268,9 +268,9 @@ class Steps(StepState):
     def read_now(self) -> None:
         self._now(self.read(Call(OUTSIDE)))
 
-    def _now(self, work: SyncOrAsync[Any]) -> None:
+    def _now(self, code: SyncOrAsync[Any]) -> None:
         try:
-            run_now(work)
+            run_now(code)
         except RotaError as error:
             raise self.refuse(error) from None
 

@@ -5,8 +5,7 @@ from collections.abc import Sequence
 from rota.sched.model.attempts import entry
 from rota.sched.model.edits import Cancel
 from rota.sched.store.common.needs.graph import left_of
-from rota.sched.store.transaction import Queries as Statements
-from rota.sched.store.transaction import SyncOrAsync, transaction
+from rota.sched.store.transaction import Queries, SyncOrAsync, transaction
 from rota.workers.attempts.attempt import Halt
 lazy from rota.sched.store.protocol import Store
 lazy from rota.workers.steps.call import Call
@@ -31,7 +30,7 @@ def stop(steps: StepState, call: Call, call_id: str, why: str) -> SyncOrAsync[No
     change, ended = Cancel(f"job {steps.attempt.run.key.job_id}", why, running=True), set[str]()
 
     @transaction()
-    def cancel(ids: Sequence[str]) -> Statements[list[str]]:
+    def cancel(ids: Sequence[str]) -> Queries[list[str]]:
         over = []
         for job_id in ids:
             done = yield from store.cancel(job_id, None, change)

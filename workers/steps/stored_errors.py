@@ -89,25 +89,28 @@ class Packer:
         slots = {name: value for name, _ in _slots(kind) if (value := getattr(error, name, None)) is not None}
         attributes = {name: value for name, value in vars(error).items() if not name.startswith("_rota_")}
         args = (error.message, list(error.exceptions)) if isinstance(error, BaseExceptionGroup) else error.args
-        links = {"__cause__": error.__cause__, "__context__": error.__context__}
+        chained = {"__cause__": error.__cause__, "__context__": error.__context__}
         return {
             "class": _path(kind),
             "base": _path(next(each for each in kind.__mro__ if _has_path(each))),
             "text": _text(error),
             "args": [self._value(each, depth + 1) for each in args],
             "attributes": {name: self._value(each, depth + 1) for name, each in (slots | attributes).items()},
-            "links": self._links(links, depth),
+            "links": self._chained(chained, depth),
             "same": {
-                name: link for name, each in vars(error).items() for link in links if each is links[link] is not None
+                name: other
+                for name, each in vars(error).items()
+                for other in chained
+                if each is chained[other] is not None
             },
             "suppress": error.__suppress_context__,
         }
 
-    def _links(self, links: dict[str, BaseException | None], depth: int) -> dict[str, Any]:
+    def _chained(self, chained: dict[str, BaseException | None], depth: int) -> dict[str, Any]:
         """The cause and the context of an error. None stands for a context that is the cause."""
         packed: dict[str, Any] = {}
-        for name, each in links.items():
-            if packed and each is links["__cause__"]:
+        for name, each in chained.items():
+            if packed and each is chained["__cause__"]:
                 packed[name] = None
             elif each is not None and depth < _DEPTH and (depth or self._causes > 0):
                 self._causes -= not depth
@@ -195,10 +198,10 @@ def rebuilt(data: dict[str, Any], refuse: Callable[[str], BaseException], path: 
         if differs:
             whole = Lost.of({"lost": "builtins:str", "text": None, "numbers": {}}, lambda _: refuse(f"str({path})"))
             vars(error)["_rota_text"] = whole if len(data["text"]) >= _TEXT else data["text"]
-        for name, link in data["links"].items():
+        for name, other in data["links"].items():
             with suppress(TypeError):  # it cannot be built
-                object.__setattr__(error, name, rebuilt(link, refuse, f"{path}.{name}") if link else error.__cause__)
-        vars(error).update({name: each for name, link in data["same"].items() if (each := getattr(error, link))})
+                object.__setattr__(error, name, rebuilt(other, refuse, f"{path}.{name}") if other else error.__cause__)
+        vars(error).update({name: each for name, other in data["same"].items() if (each := getattr(error, other))})
         object.__setattr__(error, "__suppress_context__", data["suppress"])
     except LookupError as error:
         raise UnknownArgument(
@@ -260,7 +263,7 @@ def _is_number(value: object) -> bool:
 
 
 def _global_name(value: Any) -> str | None:
-    """The path of a member of an enum, a function or a sentinel. A handler may compare these with `is`."""
+    """The path of an enum's constant, a function or a sentinel. A handler may compare these with `is`."""
     paths: Iterable[str] = ()
     if isinstance(value, Enum):
         paths = [f"{_path(type(value))}.{value.name}"]
@@ -319,10 +322,10 @@ def _subclasses(kind: type) -> set[type]:
     return {each for child in children for each in (child, *_subclasses(child))}
 
 
-def _copy(path: str, bases: tuple[type, ...], **members: object) -> type:
+def _copy(path: str, bases: tuple[type, ...], **attributes: object) -> type:
     module, name = path.split(":", 1)
     return type(
-        name.rpartition(".")[2], bases, {"__module__": module, "__qualname__": name, "_rota_copy": True, **members}
+        name.rpartition(".")[2], bases, {"__module__": module, "__qualname__": name, "_rota_copy": True, **attributes}
     )
 
 

@@ -1,8 +1,8 @@
 """Gives an async handler its outcomes one at a time, and in the same order at each resume (rule 2).
 
-Whenever the handler has finished reacting (`run_queue.py`), `_next` does one thing. It first replays the stored outcomes. Only
-then do new calls begin, each in a task of its own. A call stores its outcome while it has the *turn*, and the handler gets
-nothing else meanwhile. So it cannot cancel a step that commits, and a wait that loses a race takes no signal.
+Whenever the handler has finished reacting (`run_queue.py`), `_next` does one thing. It first replays the stored
+outcomes. Only then do new calls begin, each in a task of its own. While a call stores its outcome, the handler gets
+nothing else. So it cannot cancel a step that commits, and a wait that loses a race takes no signal.
 """
 
 import asyncio
@@ -37,7 +37,7 @@ class TaskOrder:
     """The `Order` of an async handler's tasks.
 
     open: the future that each call awaits. Its result is a value and an error.
-    unbegun: the work of the new calls that have not begun, with their callers' context variables.
+    unbegun: the code of the new calls that have not begun, with their callers' context variables.
     running: the tasks of the calls that are at work, also after a cancel.
     ended: the handler has returned or raised an error.
     interrupted: Rota has cancelled the handler's task, because the attempt has to end.
@@ -58,11 +58,11 @@ class TaskOrder:
         self._results: dict[Call, tuple[Any, BaseException | None]] = {}
         self._asking: deque[Call | Timer] = deque()
         self._blocks: deque[Call] = deque()
-        """The calls and timers that wait for the turn, and the calls among them that have a transaction open."""
-        self._gates: dict[Call, asyncio.Future[None]] = {}
-        """The future on which the work of a call waits for its turn, or while it is parked."""
-        self._line: list[Call] = []
-        """The call that has the turn. A step with an open transaction may go before it, because it may hold its locks."""
+        """The calls and timers that wait to store or to ring, and the waiting calls that have a transaction open."""
+        self._permits: dict[Call, asyncio.Future[None]] = {}
+        """The future on which the task of a call waits until it may store its outcome, or while it is parked."""
+        self._storing: list[Call] = []
+        """The call that stores its outcome. A step with an open transaction may pass it, since it may hold its locks."""
         self._passing: Call | None = None
         self._own: set[asyncio.Task[Any]] = set()
         """Rota's own requests, and the ends of cancelled calls. No new call begins meanwhile."""
@@ -81,8 +81,8 @@ class TaskOrder:
             self._replay.add(call)
             yield from self._await(call)
 
-    def perform[T](self, call: Call, work: SyncOrAsync[T]) -> SyncOrAsync[T]:
-        self.unbegun[call] = work, _outside()
+    def perform[T](self, call: Call, code: SyncOrAsync[T]) -> SyncOrAsync[T]:
+        self.unbegun[call] = code, _outside()
         if call.signals is not None:
             self._waits.open[call] = None
         return self._await(call)
@@ -114,42 +114,42 @@ class TaskOrder:
                 self.steps.halt(why)
             self.parking.remove(call)
             self._results.pop(call, None)
-            self._leave_line(call)
+            self._stop_storing(call)
             work.cancel()
             self.request(self._end_cancelled(call, work))
 
     async def _end_cancelled(self, call: Call, work: asyncio.Task[Any]) -> None:
-        if gate := self._gates.pop(call, None):
-            gate.cancel()
+        if permit := self._permits.pop(call, None):
+            permit.cancel()
         await asyncio.wait([work])
         self.running.pop(call, None)
         await run_awaited(self.outcomes.take_back(call))
 
-    def take_turn(self, call: Call, *, locks: bool = False) -> SyncOrAsync[None]:
+    def wait_to_store(self, call: Call, *, locks: bool = False) -> SyncOrAsync[None]:
         if call.goes_next:
             return
         if running_loop() is self._loop:
-            yield self._wait_for_order(call, locks=locks)
+            yield self._ask_to_store(call, locks=locks)
         else:
-            asyncio.run_coroutine_threadsafe(self._wait_for_order(call, locks=locks), self._loop).result()
+            asyncio.run_coroutine_threadsafe(self._ask_to_store(call, locks=locks), self._loop).result()
 
-    async def _wait_for_order(self, call: Call, *, locks: bool) -> None:
+    async def _ask_to_store(self, call: Call, *, locks: bool) -> None:
         (self._blocks if locks else self._asking).append(call)
-        await self._gate(call)
+        await self._wait_for_permit(call)
 
     def park(self, call: Call, why: Step | Halt, seconds: float) -> SyncOrAsync[None]:
         if not call.cancelled:
-            self._leave_line(call)
+            self._stop_storing(call)
             self.parking.add(call, why, seconds)
             self._waits.at_work.discard(call)
-        yield self._gate(call)
+        yield self._wait_for_permit(call)
 
-    async def _gate(self, call: Call) -> None:
+    async def _wait_for_permit(self, call: Call) -> None:
         if call.cancelled:
             raise asyncio.CancelledError
-        self._gates[call] = self._loop.create_future()
+        self._permits[call] = self._loop.create_future()
         self.wake()
-        await self._gates[call]
+        await self._permits[call]
 
     def is_cancelled(self, name: str) -> bool:
         """Whether the handler has just cancelled a call of this name, which has yet to notice."""
@@ -195,7 +195,7 @@ class TaskOrder:
         """Does one thing for a handler that has finished reacting. Returns False if it has to wait."""
         if self.steps.attempt.halt:
             return self._interrupt()
-        if self._leave_rest() if self.ended else (not self._line and self._replay.next()):
+        if self._leave_rest() if self.ended else (not self._storing and self._replay.next()):
             return True
         if self._results and self._deliver():
             return True
@@ -203,10 +203,10 @@ class TaskOrder:
         waits = self._own or self._ringing  # a timeout that is due may cancel the new calls
         if self.unbegun and not waits and self._replay.allows_new() and self._begin(self._waits.may_begin()):
             return False  # they take note of what the handler has got, before it gets more
-        if self._give_turn():
+        if self._grant_next():
             return True
         if not self.ended:
-            self._waits.watch(is_idle=not (self._line or self._own or self.is_working()))
+            self._waits.watch(is_idle=not (self._storing or self._own or self.is_working()))
         return bool(self.steps.attempt.halt)
 
     @property
@@ -221,8 +221,8 @@ class TaskOrder:
         for call in calls:
             if call in self.unbegun:
                 self._waits.note_work(call)
-                work, variables = self.unbegun.pop(call)
-                task = asyncio.Task(self._work(call, work), loop=self._loop, context=variables)
+                code, variables = self.unbegun.pop(call)
+                task = asyncio.Task(self._work(call, code), loop=self._loop, context=variables)
                 self._works[call] = self.running[call] = task
             else:
                 self.unpark(call)
@@ -230,10 +230,10 @@ class TaskOrder:
             self._loop.call_soon(self.wake, context=self._outside)
         return bool(calls)
 
-    async def _work(self, call: Call, work: SyncOrAsync[Any]) -> None:
+    async def _work(self, call: Call, code: SyncOrAsync[Any]) -> None:
         result: tuple[Any, BaseException | None]
         try:
-            result = await run_awaited(work), None
+            result = await run_awaited(code), None
         except BaseException as error:  # noqa: BLE001 - the caller gets it
             result = None, error
         del self.running[call]
@@ -244,15 +244,15 @@ class TaskOrder:
     def unpark(self, call: Call) -> None:
         self.parking.remove(call)
         self._waits.note_work(call)
-        self._gates.pop(call).set_result(None)
+        self._permits.pop(call).set_result(None)
 
-    def _give_turn(self) -> bool:
+    def _grant_next(self) -> bool:
         """Lets the next call commit, or a timer ring. Returns True for a timer, even for a cancelled one."""
         while self._blocks and self._passing is None and self._may_pass():
             if (call := self._blocks.popleft()) in self._works:
                 self._passing = call
                 self._grant(call)
-        while self._asking and not (self._line or self._waits.is_looking):
+        while self._asking and not (self._storing or self._waits.is_looking):
             each = self._asking.popleft()
             if isinstance(each, Timer):
                 self._ringing -= 1
@@ -265,33 +265,33 @@ class TaskOrder:
     def _may_pass(self) -> bool:
         """Whether no commit is under way, or one that may be waiting for a lock. SQLite has only one."""
         rest = self._granted_at + _LOCK_SECONDS - self._loop.time()
-        if waits := self._line and rest > 0 and self.steps.store.dialect != "sqlite":
+        if waits := self._storing and rest > 0 and self.steps.store.dialect != "sqlite":
             self.wake(rest)
         return not waits
 
     def _grant(self, call: Call) -> None:
         free, self._granted_at = self.steps.journal.seen + 1, self._loop.time()
-        if self._line and free < self._line[0].outcome_number:
+        if self._storing and free < self._storing[0].outcome_number:
             call.outcome_number, call.goes_next = free, True
-            self._line.insert(0, call)
+            self._storing.insert(0, call)
         else:
-            self.steps.give_turn(call, room=0 if call is self._passing else len(self._works) - 1)
-            self._line.append(call)
-        self._gates.pop(call).set_result(None)
+            self.steps.number_outcome(call, room=0 if call is self._passing else len(self._works) - 1)
+            self._storing.append(call)
+        self._permits.pop(call).set_result(None)
 
-    def _leave_line(self, call: Call) -> None:
-        if call in self._line:
-            self._line.remove(call)
+    def _stop_storing(self, call: Call) -> None:
+        if call in self._storing:
+            self._storing.remove(call)
         if call is self._passing:
             self._passing = None
 
     def _deliver(self) -> bool:
-        """Gives the handler the outcome whose turn has come, or an error that is none, such as a refusal."""
-        call = next((each for each in self._results if each not in self._line[1:]), None)
+        """Gives the handler the next outcome, or an error that is no outcome, such as a refusal."""
+        call = next((each for each in self._results if each not in self._storing[1:]), None)
         if call is None:
             return False
         del self._works[call]
-        self._leave_line(call)
+        self._stop_storing(call)
         self.give(call, call.outcome_number * call.goes_next, *self._results.pop(call))
         return True
 

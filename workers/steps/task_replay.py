@@ -146,7 +146,7 @@ class Replay:
         return self._may_go_on(self._uncancelled(row.seen_at - 1) or skipped, timers=timers)
 
     def _uncancelled(self, outcome_number: int) -> Missed | None:
-        """A call that the handler had cancelled by a turn."""
+        """A call that the handler had cancelled by this outcome number."""
         late = (call for call, row in self._cancelled.items() if row.seen_at <= outcome_number)
         return next((Missed(call.name, CANCELLED) for call in late), None)
 
@@ -154,9 +154,9 @@ class Replay:
         return self._queue.may_work([call.task for call in self._order.open])
 
     def _has_timers(self) -> bool:
-        """Whether a timer that the replay does not hold back will ring while the resume waits."""
+        """Whether a timer that the replay does not delay will ring while the resume waits."""
         timers, ahead = self._queue.timers.values(), self._journal.ahead
-        free = (each for each in timers if not (each.key in ahead and each.may_be_blocked))
+        free = (each for each in timers if not (each.key in ahead and each.may_be_delayed))
         return any(each.seconds < max(self._patience, _SHORT_SECONDS) for each in free)
 
     @property

@@ -60,7 +60,7 @@ class ThreadOrder:
             steps.journal.ahead.pop(row.step_name, None)
             steps.journal.seen = max(steps.journal.seen, row.seen_at)
 
-    def perform[T](self, call: Call, work: SyncOrAsync[T]) -> SyncOrAsync[T]:
+    def perform[T](self, call: Call, code: SyncOrAsync[T]) -> SyncOrAsync[T]:
         steps, journal = self._steps, self._steps.journal
         while (missed := journal.missed) and not self._goes_by_name(call):
             may_work = self._may_work(call) or self.in_thread(call)
@@ -68,7 +68,7 @@ class ThreadOrder:
                 raise steps.stop(missed, call, may_work=may_work)
             yield _pause(call)
         try:
-            return (yield from work)
+            return (yield from code)
         except asyncio.CancelledError:
             if not call.failure:
                 yield from self._outcomes.take_back(call)
@@ -88,9 +88,9 @@ class ThreadOrder:
             return self.in_thread(call)
         return bool(self._steps.attempt.execution.unfinished) if self._steps.tasks else len(asyncio.all_tasks()) > 1
 
-    def take_turn(self, call: Call, *, locks: bool = False) -> SyncOrAsync[None]:  # noqa: ARG002 - no commit waits for another here
+    def wait_to_store(self, call: Call, *, locks: bool = False) -> SyncOrAsync[None]:  # noqa: ARG002 - no commit waits for another here
         with ATTEMPT_LOCK:
-            self._steps.give_turn(call)
+            self._steps.number_outcome(call)
         yield from ()
 
     def park(self, call: Call, why: Step | Halt, seconds: float) -> SyncOrAsync[None]:
