@@ -1,7 +1,6 @@
 """Reports failures of the services that handlers call to the store, which then pauses the handlers' limits.
 
-A *limit* caps the concurrency or rate of runs, as a whole or for each key, such as a tenant. Its `Breaker` is a circuit
-breaker. A *fault* is an error that the breaker counts, or a `RetryAfter` with `limit`.
+The worker reports a `Fault` for each error that a limit's `Breaker` counts, and for each `RetryAfter` with `limit`.
 
 A worker without faults reports nothing, because the store itself counts the runs that have ended without a report
 (`rota.sched.model.limits.circuit`).

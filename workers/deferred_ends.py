@@ -1,4 +1,4 @@
-"""Holds back the end of an attempt until its code has stopped.
+"""Defers the end of an attempt until its code has stopped.
 
 A handler's code can outlive its outcome: a thread ignores a timeout, a cancel or a drain, or the handler stops waiting
 for one. The outcome is the same for all jobs. But once the store has it, the run gives up its order key, its limits and

@@ -7,8 +7,6 @@
     store        the store writes a batch of ends, each only if its fence is still valid
     acknowledge  the broker may now delete the messages
 
-If queues have weights, a queue's *turn* is its right to start the next run.
-
 `Pipeline.begin_runs` and `Pipeline.end_runs` are the two halves of the pipeline. They run concurrently, and each
 processes one batch after the other. A task or a statement for each single run would cost most of the throughput.
 
@@ -19,7 +17,7 @@ state of such a run, and `_explain` decides about the message.
 Ends with the writes of `ctx.write` take another way to the store (`committers.py`). An end may first have to wait for
 code of its attempt that is still running (`deferred_ends.py`).
 
-`slots.py` decides how many runs may begin. `suspects.py` separates runs that may crash their worker from all others.
+`slots.py` decides how many runs may begin. `suspects.py` keeps suspects apart from all other runs.
 `messages.py` settles messages, that is, acknowledges, returns or defers them. `breaker_reports.py` reports the failures
 of services.
 """
@@ -85,7 +83,7 @@ REPORTED_SECONDS = 2 * UNKNOWN_SECONDS
 
 @dataclass(eq=False)
 class Pipeline:
-    """Processes the runs of one membership, which lasts from joining until the worker leaves or is declared dead.
+    """Processes the runs of a worker under one node id, from its joining until it leaves or is declared dead.
 
     execute: creates the executor. Its argument is the function that the executor calls with ended attempts.
     """
@@ -103,7 +101,7 @@ class Pipeline:
     stats: Stats
     pools: Pools
     weights: Mapping[str, int] = field(default_factory=dict)
-    """The weight of each queue. Empty if the queues simply take turns."""
+    """The weight of each queue. Empty if the queues are served round-robin."""
     pick: Callable[[Handler[..., Any], str], Handler[..., Any]] = lambda handler, _: handler
     """Chooses the handler for a run by its queue, if several apps have a handler of the same name."""
     locks: Locks = field(default_factory=Locks)
@@ -222,13 +220,13 @@ class Pipeline:
         self._wake.set()
 
     def expect(self, backlogs: set[str]) -> None:
-        """Sets the queues that have further messages in the broker. They keep their turns while those messages are on their way."""
+        """Sets the queues that have further messages in the broker. They keep their picks until those arrive."""
         if self.weighted is not None:
             self.weighted.backlogs = backlogs
             self._wake.set()
 
     async def _next_batch(self) -> dict[RunKey, DeliveredRun]:
-        """Waits for messages and free slots. A run that may crash its worker (a suspect) is a batch of its own."""
+        """Waits for messages and free slots. A suspect is a batch of its own."""
         while True:
             if (suspect := self._suspects.due()) is not None:
                 return {suspect.key: suspect}
@@ -271,7 +269,7 @@ class Pipeline:
         if large := [batch[key] for key, standing in begins.refused.items() if standing.large]:
             self._inbox.put_back(large)
             self._refund(large)
-            self.slots.small_batches = len(self.bundle_size) // FEW + 1  # so each queue gets a turn
+            self.slots.small_batches = len(self.bundle_size) // FEW + 1  # so each queue is in one of them
         for key, standing in begins.refused.items():
             if not standing.large:
                 self._explain(batch[key], standing)
@@ -503,7 +501,7 @@ class Pipeline:
             log.error("no handler %r in this app: its runs wait for a worker that has it", name)
         self._unknown |= dict.fromkeys(missing, time.monotonic() + REPORTED_SECONDS)
 
-    # The pipeline's state, and the methods that the worker calls periodically or at the end of a membership.
+    # The pipeline's state, and the methods that the worker calls periodically or before it gives up its id.
 
     @property
     def waiting(self) -> int:
@@ -576,7 +574,7 @@ class Pipeline:
         self.release(unstarted)
 
     def _refund(self, runs: Iterable[DeliveredRun]) -> None:
-        """Gives the queues of these runs their turns back, because the runs have not started (`weights.py`)."""
+        """Gives the queues of these runs their picks back, because the runs have not started (`weights.py`)."""
         if self.weighted is not None:
             self.weighted.strides.refund(delivered.queue for delivered in runs)
 
@@ -603,9 +601,9 @@ class Pipeline:
         ]
 
     def drop(self) -> None:
-        """Ends the membership. Its messages and runs now belong to other workers."""
+        """Stops the pipeline. From here on, its messages and runs belong to other workers."""
         self.slots.close()
-        self._suspects.end_turn()
+        self._suspects.finish()
         self.messages.return_waiting()
         for attempt in self.running.values():
             attempt.drop()

@@ -1,9 +1,8 @@
-"""Adapts the prefetch, which is the number of messages that a worker holds for each queue.
+"""Adapts the prefetch, which is the number of unacknowledged messages that a worker may have for each queue.
 
-While a worker holds a message, no other worker can run it. So a worker should hold only the messages that it will start
-soon. But for short runs, a small prefetch would limit throughput to the broker's latency. So the prefetch follows the
-rate at which runs begin, and the size of *bundles*, which are messages with several runs. Bundled runs that still have
-to wait return to their queue as single messages.
+No other worker can run such a message. So a worker should take only the messages that it will start soon. But for short
+runs, a small prefetch would limit throughput to the broker's latency. So the prefetch follows the rate at which runs
+begin, and the size of bundles. Bundled runs that still have to wait return to their queue as single messages.
 
 A worker is full if all its slots are busy and no run has begun or ended for a while. It then returns its waiting messages. From
 then on it takes one message at a time, and only if no other worker can.
@@ -45,7 +44,7 @@ RESERVE = 100
 MOST_UNACKED is the number of unacknowledged messages above which some providers close the connection.
 """
 AHEAD_SECONDS = 0.4
-"""A worker should hold the messages that will begin within this time.
+"""A worker should have the messages that will begin within this time.
 
 It changes its prefetch only if that is more than 4 times too large or too small for this aim.
 """
@@ -165,7 +164,7 @@ class Prefetch:
             kept = self._sizes[queue] and min(WIDE, self._sizes[queue] * self.pipeline.executor.gathering.calls)
             next_ = max(1, kept) if full else self.settings.prefetch or wanted(current, least, rate, size)
             if next_ != current and not (full or self.settings.prefetch):
-                # The messages that the worker already holds do not count towards the new prefetch, but they do count
+                # The messages that the worker already has do not count towards the new prefetch, but they do count
                 # towards the broker's limit.
                 next_ = max(least, min(next_, MOST_UNACKED - RESERVE - (self.consumer.held + promised - current)))
             if next_ != current:

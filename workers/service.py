@@ -1,8 +1,8 @@
 """The worker process.
 
-It joins as a *node*: it registers in the store under an id, with a lease that its heartbeats renew. Then it runs
-handlers, drains and leaves. If it is declared dead, it joins again under a new id, which starts a new *membership*. If
-its parent has replaced it, it retires: it takes no more runs, and leaves after the last one has ended.
+It joins the store as a node, and its heartbeats renew its lease. Then it runs handlers, drains and leaves. If it is
+declared dead, it joins again under a new id. If its parent has replaced it, it takes no more runs, and leaves after the
+last one has ended.
 
 It has one asyncio loop, a heartbeat thread, and threads for handlers. Heartbeats have their own connection to the
 store. The statements that begin runs and those that store outcomes share another, unless they are busy
@@ -155,10 +155,8 @@ class Worker:
         self._weights = queue_weights(app, settings)
         self._store = open_store(settings.store, settings.store_direct)
         self._connections = connections = NodeConnections(self._store, "worker")
-        self._begin_connection, self._end_connection = (
-            connections.connection("worker begin"),
-            connections.connection("worker finish"),
-        )
+        self._begin_connection = connections.connection("worker begin")
+        self._end_connection = connections.connection("worker finish")
         self._pools = Pools(self._store, settings.concurrency)
         self._stats = Stats()
         self.schedules = ScheduleKeeper(self._store, self._end_connection, self._app.apps, self._stats)
@@ -207,7 +205,7 @@ class Worker:
         return metrics
 
     async def run(self, stop: asyncio.Event) -> int:
-        """Runs one membership after the other, until `stop` is set. Returns the exit code."""
+        """Runs the worker, under a new id after each loss of its lease, until `stop` is set. Returns the exit code."""
         separate_forks()
         asyncio.get_running_loop().set_default_executor(run_threads.Threads())
         if self._parent is not None:
@@ -305,7 +303,7 @@ class Worker:
             log.warning("this worker gives up its id: %s", error)
 
     async def _registration(self, stop: asyncio.Event) -> None:
-        """Runs one membership, until the process stops or a scheduler declares the node dead."""
+        """Joins under a new id, and works until the process stops or a scheduler declares the node dead."""
         store, settings = self._store, self._settings
         await until_first(stop.wait(), self._server.admit(settings.beat, settings.lease))
         node, lease = await join(store, self._begin_connection, "worker", settings.lease, self._broker)
@@ -368,7 +366,7 @@ class Worker:
                     await self._end_connection.run(store.leave(node, report))
                     log.info("worker %s left", node)
             elif any(half.done() and isinstance(half.exception(), StoreFault) for half in (beginning, ending)):
-                # Report the failure now. Every membership may end like this before its first heartbeat, and then
+                # Report the failure now. Every registration may end like this before its first heartbeat, and then
                 # nothing else would show the cause.
                 last = store.beat(node, self._report(lease, pipeline), None)
                 await tolerant(log, "cannot report the failure", self._end_connection.run(last))

@@ -61,12 +61,12 @@ class Backlog:
             self._fill()
         if self._weights:
             self._deal_new_queues()
-            turns, _ = self._strides.deal(1, {queue: len(runs) for queue, runs in self._waiting.items()})
+            picks, _ = self._strides.deal(1, {queue: len(runs) for queue, runs in self._waiting.items()})
         else:
-            turns = [""]
-        if not (line := self._waiting[turns[0]] if turns else None):
+            picks = [""]
+        if not (line := self._waiting[picks[0]] if picks else None):
             return None
-        if len(line) > 1 and (urgent := self._urgent(turns[0])):
+        if len(line) > 1 and (urgent := self._urgent(picks[0])):
             return urgent
         if len(line) >= TRICKLE and (queue := line[0].queue) not in self._overtaken:
             if self._freed:

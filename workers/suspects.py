@@ -1,9 +1,8 @@
 """Keeps a suspect apart from all other runs, so that the next crash can be blamed on the right run.
 
-A suspect is a run during which two workers have died. After a third such loss, it is dead as "poison". A separate
-process is not enough, because a memory limit can kill all processes of a container. So the store refuses to begin a
-suspect until the worker asks for it. The processes of a worker handle one suspect at a time. That is the suspect's
-*turn*, and it has three phases:
+If a third worker dies during a suspect, the run is dead as "poison". A separate process is not enough, because a memory
+limit can kill all processes of a container. So the store refuses to begin a suspect until the worker asks for it. The
+processes of a worker handle one suspect at a time, in three phases:
 
     wait    no run begins, until the running ones have ended or have lasted for `PROVEN_SECONDS`
     alone   the suspect runs, and no other run begins for `ALONE_SECONDS`
@@ -35,7 +34,7 @@ LOOK_SECONDS = 0.25
 
 @dataclass(eq=False)
 class Suspects:
-    """The turns of suspects, as one process sees them. It pauses its `slots` for them."""
+    """Takes suspects through their phases in one process, and pauses its `slots` for them."""
 
     slots: Slots
     messages: Messages
@@ -43,17 +42,17 @@ class Suspects:
 
     def __post_init__(self) -> None:
         self.turn: RunKey | None = None
-        """The suspect whose turn it is in this process."""
+        """The suspect that this process handles."""
         self._waiting: DeliveredRun | None = None
         self._pause_ends = -math.inf
-        """The time when the current phase of the turn ends at the latest."""
+        """The time when the current phase ends at the latest."""
         self._paused = self._rested = -math.inf
         """When the latest pause began, and when other runs will have run for as long as that pause lasted.
 
-        Until then, a busy process gives no suspect a turn, so that suspects cannot starve other runs.
+        Until then, a busy process accepts no suspect, so that suspects cannot starve other runs.
         """
         self._first_refusal = self._last_refusal = -math.inf
-        """The first and the latest time since the last turn at which this process had to defer a suspect's message.
+        """The first and the latest time at which this process has deferred a suspect, since it last accepted one.
 
         The further apart they are, the longer it defers the next one.
         """
@@ -64,10 +63,10 @@ class Suspects:
         return self.turn is not None or self.locks.shared
 
     def offer(self, delivered: DeliveredRun) -> None:
-        """Gives a suspect the turn. If that is not possible now, its message comes again later, perhaps to another worker."""
+        """Accepts a suspect. If that is not possible now, its message comes again later, perhaps to another worker."""
         now = time.monotonic()
         if self.turn is None and (now >= self._rested or not self.slots.running):
-            if self.locks.take(Lock.SUSPECT_LOCK) and self.locks.take(Lock.PAUSE):
+            if self.locks.take(Lock.SUSPECT) and self.locks.take(Lock.PAUSE):
                 log.warning(
                     "run %s may have crashed two workers: pausing new runs on this worker, so that it runs alone",
                     delivered.key,
@@ -75,26 +74,26 @@ class Suspects:
                 self.turn, self._waiting, self._last_refusal = delivered.key, delivered, -math.inf
                 self._pause_ends = now + 2 * PROVEN_SECONDS  # another process may hang
                 return
-            self.locks.release(Lock.SUSPECT_LOCK)
+            self.locks.release(Lock.SUSPECT)
         if now - self._last_refusal > ALONE_SECONDS:
             self._first_refusal = now
         self._last_refusal = now
         self.messages.defer(delivered, min(30.0, 1 + (now - self._first_refusal) // 10))
 
     def due(self) -> DeliveredRun | None:
-        """Advances the turn. Returns its suspect once, when it should begin. Call this only while no runs are beginning."""
+        """Advances the phases. Returns the suspect once, when it should begin. Call this only while no run begins."""
         if not (self.watchful or self.slots.paused):
             return None
         now = time.monotonic()
         if self._waiting is not None:
             if not (self.slots.open and self.slots.lease.valid):
-                self.end_turn()
+                self.finish()
             elif self._quiet(now) and (self.locks.take(Lock.BUSY) or now >= self._pause_ends):
                 self._pause(now, paused=True)
                 suspect, self._waiting, self._pause_ends = self._waiting, None, now + ALONE_SECONDS
                 return suspect
         elif self.turn is not None and all(key != self.turn for key, _ in self.slots.running):
-            self.end_turn()
+            self.finish()
         if self._waiting is not None or now < self._pause_ends:
             self._pause(now, paused=True)
         else:
@@ -117,7 +116,7 @@ class Suspects:
             self.slots.stirred.set()
         self.slots.paused = paused
 
-    def end_turn(self) -> None:
+    def finish(self) -> None:
         """Lets other runs and suspects begin. Returns the message of a suspect that has not begun."""
         if self._waiting is not None:
             self.messages.give_back([self._waiting])

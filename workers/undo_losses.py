@@ -1,8 +1,8 @@
 """Undoes the losses counted against runs whose worker was declared dead only because it could not reach the store.
 
-A scheduler's *sweep* takes back the runs of dead workers. It cannot distinguish such a worker from one that a handler
-has crashed. So it counts a *loss* for each of the worker's runs, and the third loss makes a run dead as "poison". Only
-the worker knows the real cause, and it corrects the counts once it has a connection again.
+A sweep cannot distinguish such a worker from one that a handler has crashed. So it counts a loss for each of the
+worker's runs, and the third loss makes a run dead as "poison". Only the worker knows the real cause, and it corrects
+the counts once it has a connection again.
 """
 
 from collections.abc import Sequence

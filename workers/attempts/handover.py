@@ -22,7 +22,7 @@ lazy from rota.sched.store.transaction import SyncOrAsync, Transaction
 lazy from rota.sched.store.user_writes import Write
 
 MOST_WRITES, MOST_BYTES = 1000, 1_000_000
-"""The limits of one run's pending writes. A worker holds those of hundreds of runs, and may execute each several times."""
+"""The limits of one run's pending writes. A worker keeps those of hundreds of runs, and may execute each again."""
 
 
 @dataclass(eq=False, slots=True)

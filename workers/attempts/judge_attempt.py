@@ -1,7 +1,7 @@
 """Decides from the result or exception of a handler whether its run succeeds, is retried or is dead.
 
-The verdict is an *end* (`End`), which the worker sends to the store. A handler can have a *limit* on its concurrency or
-rate. The limit's circuit *breaker* pauses these runs while a service that the handler calls is down.
+The verdict is an `End`, which the worker sends to the store. It can also ask for a pause of the handler's limit, while
+a service that the handler calls is down.
 """
 
 import asyncio
@@ -136,21 +136,21 @@ def verdict_in(error: BaseException | None) -> Any:
     """
     if not isinstance(error, BaseExceptionGroup):
         return error
-    members = _members(error)
-    if final := next((each for each in members if isinstance(each, NoRetry)), None):
-        for note in (f"Another task has raised {summary_of(each)}" for each in members[:20] if each is not final):
+    leaves = _leaves(error)
+    if final := next((each for each in leaves if isinstance(each, NoRetry)), None):
+        for note in (f"Another task has raised {summary_of(each)}" for each in leaves[:20] if each is not final):
             if note not in getattr(final, "__notes__", ()):
                 final.add_note(note)
         return final
     requests, failures = error.split((Cancel, Snooze, RetryAfter, Unreachable, UnknownArgument))
     if failures:
         return failures if requests else error
-    return max(members, key=lambda each: (isinstance(each, Cancel), getattr(each, "seconds", 0)))
+    return max(leaves, key=lambda each: (isinstance(each, Cancel), getattr(each, "seconds", 0)))
 
 
-def _members(error: BaseException) -> list[BaseException]:
+def _leaves(error: BaseException) -> list[BaseException]:
     inner = error.exceptions if isinstance(error, BaseExceptionGroup) else None
-    return [leaf for each in inner for leaf in _members(each)] if inner else [error]
+    return [leaf for each in inner for leaf in _leaves(each)] if inner else [error]
 
 
 def sleep(attempt: Attempt, waits: Sequence[Step], most: float, **notes: str | None) -> End:
@@ -317,9 +317,7 @@ def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: flo
         final = _text(error) or "its handler raised NoRetry"
     elif number < policy.attempts and (why := _why_hopeless(error)):
         final = f"{summary}; {why}"
-    elif not (
-        policy.wants(error) or isinstance(error, RetryAfter)
-    ):  # the framework of a hosted task may have retried it
+    elif not (policy.wants(error) or isinstance(error, RetryAfter)):  # a hosted task's framework may have retried it
         final = f"the task failed with {summary}" if attempt.handler.hosted else f"{owner} does not retry {summary}"
     elif number >= policy.attempts or (step and step.retry and step.last):
         failed = f"{number} attempts failed, the last" if number > 1 else "its only attempt failed"
@@ -333,8 +331,8 @@ def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: flo
 
 
 def _why_hopeless(error: BaseException) -> str | None:
-    members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
-    return vars(error).get(HOPELESS) or next(filter(None, map(_why_hopeless, members)), None)
+    grouped = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
+    return vars(error).get(HOPELESS) or next(filter(None, map(_why_hopeless, grouped)), None)
 
 
 def success(attempt: Attempt, value: Any) -> End:

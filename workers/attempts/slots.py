@@ -1,7 +1,6 @@
 """Counts the attempts of a worker, and decides how many runs may begin.
 
-A run *begins* when the store assigns it to this worker, and *starts* when its handler is called. The worker begins runs
-in batches, one statement for each batch.
+The store assigns runs to this worker in batches, with one `Store.begin` for each batch. Their handlers may start later.
 """
 
 import asyncio

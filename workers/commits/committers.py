@@ -1,12 +1,12 @@
 """Forms the groups in which a worker commits the writes of its runs.
 
-A *committer* is a loop that commits one transaction after another. One committer handles groups of runs, and waits only
-briefly for locks. The others handle single runs. If a run's statement fails or waits in a group, that run is committed
-alone, and the rest of its group tries again. So the error of one run never fails the attempt of another. Runs without
-writes bypass the committers.
+Several loops each commit one transaction after another. One loop commits groups of runs, and waits only briefly for
+locks. The others commit single runs. If a run's statement fails or waits in a group, that run is committed alone, and
+the rest of its group tries again. So the error of one run never fails the attempt of another. Runs without writes
+bypass these loops.
 
-Two groups can deadlock where single runs would not. So for a while after a conflict, the groups of this worker *take
-turns* with those of other workers: each first waits for a database lock that only one group can hold.
+Two groups can deadlock where single runs would not. So for a while after a conflict, each group of this worker first
+waits for a database lock that only one group of all workers can hold.
 """
 
 import asyncio
@@ -44,20 +44,20 @@ Postgres checks for a deadlock after a second. A group gives up sooner, so a use
 victim.
 """
 SHORTEST_LOCK = 0.01
-"""The wait for a lock while many runs are blocked. It is short, because the committer is blocked meanwhile."""
+"""The wait for a lock while many runs are blocked. It is short, because no other run commits in that loop meanwhile."""
 SPARED, SPARED_BYTES = 2 * LARGEST, 10 * MOST_BYTES
 """Up to this many runs and bytes, runs that wait for their commit do not count against the worker's concurrency.
 
 So further handlers can run, and fill the next group, while one group commits.
 """
-TURN_SECONDS, TURNS_FOR = 1.0, 10.0
-"""The longest wait for a group's turn, and how long groups take turns after a conflict."""
+GROUP_LOCK_SECONDS, SERIAL_SECONDS = 1.0, 10.0
+"""The longest wait for the lock of all groups, and how long groups commit one at a time after a conflict."""
 _WAITS = json.dumps({"fraction": 1, "note": "its writes wait for a lock of another transaction"})
 
 
 @dataclass(eq=False)
 class Committers:
-    """Commits the ends (outcomes) of attempts together with their `ctx.write` statements. Use it in the event loop.
+    """Commits the ends of attempts together with their `ctx.write` statements. Use it in the event loop.
 
     stored: is called with the ends of a committed transaction, and the state of each run whose end the store rejected.
     failed: is called with an attempt whose writes have not committed, and the error.
@@ -78,7 +78,7 @@ class Committers:
 
         After a failure, the next group has just the runs that came before the failed one, whose writes had worked.
         """
-        self._turns_until = 0.0
+        self._serial_until = 0.0
         self._bytes = 0
 
     @property
@@ -93,7 +93,7 @@ class Committers:
         self._filled.set()
 
     async def run(self) -> None:
-        """Runs the committers until it is cancelled."""
+        """Runs the loops until it is cancelled."""
         await until_first(self._groups(), *(self._singles() for _ in range(WRITE_CONNECTIONS - 1)))
 
     async def _groups(self) -> None:
@@ -105,8 +105,8 @@ class Committers:
                 continue
             began = time.monotonic()
             lock = SHORTEST_LOCK if failure and failure.contended else IN_GROUP.lock
-            turn = TURN_SECONDS if began < self._turns_until else None
-            failure = await self._commit(group, IN_GROUP._replace(lock=lock, turn=turn))
+            for_groups = GROUP_LOCK_SECONDS if began < self._serial_until else None
+            failure = await self._commit(group, IN_GROUP._replace(lock=lock, turn=for_groups))
             if failure is None:
                 backoff.reset()
                 slow = time.monotonic() - began > GROUP_SECONDS
@@ -139,7 +139,7 @@ class Committers:
         alone.
         """
         if failure.contended:
-            self._turns_until = time.monotonic() + TURNS_FOR
+            self._serial_until = time.monotonic() + SERIAL_SECONDS
         if failure.suspect is None and len(group) > 1:
             self._size = len(group) // 2
         else:

@@ -45,7 +45,7 @@ class Pools:
         self._connection = SharedConnection(store, "handlers")
         self._async_connection = SharedAsyncConnection(store, "handlers")
         self._connections_used = math.inf
-        """When the last request on `_connection` or `_async_connection` ended, on the monotonic clock. Infinite if none is open."""
+        """When the last request on these two connections ended, on the monotonic clock. Infinite if neither is open."""
         self._pools: dict[sa.Engine | AsyncEngine, _Pool] = {}
         self.step_commits: Any = None
         """The `StepCommits` of this process, once a handler has steps."""
@@ -56,7 +56,7 @@ class Pools:
         self.stopping: Callable[[], bool] = lambda: False
         """Whether the worker is stopping. Its runs then begin no further step."""
         self.line = Line()
-        """The runs that wait for `_connection` or `_async_connection`, the connections for requests such as `ctx.submit`."""
+        """The runs that wait for one of the two connections for requests such as `ctx.submit`."""
         self.client_line = Line()
         """The runs that wait for the connection of a `Client`."""
 

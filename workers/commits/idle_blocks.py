@@ -1,4 +1,4 @@
-"""Finds out whether a block is *idle*: it has neither written nor locked anything, so it can end at its `with`.
+"""Finds out whether a block has neither written nor locked anything, so that it can end at its `with`.
 
 The database has to confirm that, because a `select` can call a function that writes. The text of a statement can only
 show the opposite.

@@ -43,13 +43,12 @@ def outlast(
     attempt: Attempt, pools: Pools, *, failed: bool = False, awaited: bool = False, error: str | None = None
 ) -> SyncOrAsync[None]:
     """Waits as `DeferredEnds` does, where the handler's own process stores the outcome, or passes it to a worker."""
-    for turn in takewhile(
-        lambda _: attempt.execution.unfinished and left_by(attempt) and not attempt.lingered, count()
-    ):
+    unfinished = attempt.execution.unfinished
+    for poll in takewhile(lambda _: unfinished and left_by(attempt) and not attempt.lingered, count()):
         # The first pause is short, because a task that the handler has just cancelled ends at once.
-        yield (asyncio.sleep if awaited else time.sleep)(0.1 if turn else 0.001)
+        yield (asyncio.sleep if awaited else time.sleep)(0.1 if poll else 0.001)
         with suppress(RotaError):
-            if turn % 10 == 1 and not (yield (pools.arun if awaited else pools.run)(others_wait(pools.store, attempt))):
+            if poll % 10 == 1 and not (yield (pools.arun if awaited else pools.run)(others_wait(pools.store, attempt))):
                 return
-        if turn == 1:
+        if poll == 1:
             attempt.progress = report_of(attempt, "failed" if failed else "succeeded", error=error)

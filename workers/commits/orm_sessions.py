@@ -56,7 +56,7 @@ class Sessions:
         self._connection, self._mark = connection, mark
         self._undo: WeakKeyDictionary[SessionTransaction, Callable[[], None]] = WeakKeyDictionary()
         """A session sets its savepoint only with its next statement. Its rollback also undoes the calls of `ctx` before that."""
-        self._work: dict[Session, _SessionTransaction] = {}
+        self._transactions: dict[Session, _SessionTransaction] = {}
         """The sessions that are in a transaction. Those that have joined are in the order of their savepoints."""
         self._rolls_back: dict[Session, bool] = {}
         """All sessions, each with whether the user has chosen `create_savepoint`, and so expects `close()` to roll back."""
@@ -69,7 +69,7 @@ class Sessions:
 
     def commit(self) -> None:
         """Writes what the sessions have not committed. Raises Refused if a write may have been lost."""
-        for session in reversed([*self._work]):
+        for session in reversed([*self._transactions]):
             self._keep(session)
         if self._doubt is not None:
             raise Refused(f"nothing in ctx.transaction() was committed, because {self._doubt}")
@@ -80,7 +80,7 @@ class Sessions:
 
     def discard(self) -> None:
         """Rolls back what the sessions have not committed. The caller then undoes their commits in the later block."""
-        for session in filter(self._is_mine, reversed([*self._work])):
+        for session in filter(self._is_mine, reversed([*self._transactions])):
             session.rollback()
         self._doubt = None
 
@@ -93,11 +93,11 @@ class Sessions:
 
     def before_submit(self) -> None:
         """Puts a submit inside the savepoint of the latest session that has begun, even if it has not sent a statement yet."""
-        for session, work in reversed([*self._work.items()]):
+        for session, current in reversed([*self._transactions.items()]):
             if session.is_active and session.bind is self._connection:
                 session.connection()
                 break
-            if work.joined:
+            if current.joined:
                 break
         self._wrote()
 
@@ -116,11 +116,11 @@ class Sessions:
             self._wrap(session)
         if session.join_transaction_mode == "conditional_savepoint" and self._connection in _binds(session):
             session.join_transaction_mode = "create_savepoint"
-        self._work[session] = _SessionTransaction()
+        self._transactions[session] = _SessionTransaction()
 
     def join(self, session: Session) -> None:
-        self._work[session] = self._work.pop(session, _SessionTransaction())
-        self._work[session].joined = True
+        self._transactions[session] = self._transactions.pop(session, _SessionTransaction())
+        self._transactions[session].joined = True
         if not sa.event.contains(self._connection, "after_cursor_execute", self._note_write):
             sa.event.listen(self._connection, "after_cursor_execute", self._note_write)
 
@@ -131,24 +131,24 @@ class Sessions:
 
     def _wrote(self) -> None:
         for session in self._joined()[-1:]:
-            self._work[session].wrote = True
+            self._transactions[session].wrote = True
 
     def before_commit(self, session: Session) -> None:
         """A session is about to release its savepoint, which releases all later ones, too."""
-        if (work := self._work.get(session)) is not None:
-            work.committing, joined = True, self._joined()
-            for each in reversed(joined[joined.index(session) + 1 :] if work.joined else []):
+        if (current := self._transactions.get(session)) is not None:
+            current.committing, joined = True, self._joined()
+            for each in reversed(joined[joined.index(session) + 1 :] if current.joined else []):
                 self._keep(each)
 
     def after_commit(self, session: Session) -> None:
-        work = self._work.pop(session, None)
-        if work is not None and work.joined and (work.wrote or work.holds_commit):
+        current = self._transactions.pop(session, None)
+        if current is not None and current.joined and (current.wrote or current.holds_commit):
             for each in self._joined():
-                self._work[each].holds_commit = True
+                self._transactions[each].holds_commit = True
 
     def end(self, session: Session) -> None:
-        """Notes the end of a session's transaction. If `after_commit` has not removed it from `_work`, it was rolled back."""
-        if (work := self._work.pop(session, None)) is not None and work.holds_commit:
+        """Notes the end of a session's transaction. It was rolled back, unless `after_commit` has removed it."""
+        if (current := self._transactions.pop(session, None)) is not None and current.holds_commit:
             self._doubt = (
                 "the rollback of a session has undone what another one had committed meanwhile: "
                 "use one session, or commit the first before the second writes"
@@ -184,7 +184,7 @@ class Sessions:
                 return
             if (not by_with or self._rolls_back[session]) and (changed := _unflushed(session)):
                 self._doubt = f"a session was closed with changes of a {type(changed[0]).__name__} that it had not written: {_DECIDE}"
-            elif failed and self._work[session].wrote and session.is_active:
+            elif failed and self._transactions[session].wrote and session.is_active:
                 self._doubt = f"a session was closed during an error, with writes that it had not committed: {_DECIDE}"
             elif not (self._rolls_back[session] or (failed and not session.is_active)):
                 self._keep(session)
@@ -196,7 +196,7 @@ class Sessions:
         if not self._is_mine(session):
             return
         if not session.is_active:
-            if self._work[session].wrote and not self._work[session].committing:
+            if self._transactions[session].wrote and not self._transactions[session].committing:
                 self._doubt = "a failed flush has undone the earlier writes of a session: call session.rollback(), and write them again"
             return
         expire, session.expire_on_commit = session.expire_on_commit, False
@@ -206,12 +206,12 @@ class Sessions:
             session.expire_on_commit = expire
 
     def _joined(self) -> list[Session]:
-        return [session for session, work in self._work.items() if work.joined]
+        return [session for session, current in self._transactions.items() if current.joined]
 
     def _is_mine(self, session: Session) -> bool:
         """Whether a session has work on the connection."""
-        if session not in self._work or self._work[session].joined:
-            return session in self._work
+        if session not in self._transactions or self._transactions[session].joined:
+            return session in self._transactions
         for kind in {type(each) for each in _unflushed(session)}:
             with suppress(sa.exc.UnboundExecutionError):
                 if session.get_bind(sa.inspect(kind)) is self._connection:

@@ -31,12 +31,12 @@ It stops waiting once no step has arrived for this long.
 class _Waiting:
     """A step that waits for its commit.
 
-    Its thread continues when `turn` is released. If `outcome` is still None then, this thread commits the next group.
+    Its thread continues when `wake` is released. If `outcome` is still None then, this thread commits the next group.
     """
 
     attempt: Attempt
     end: End
-    turn: threading.Lock = field(default_factory=threading.Lock)
+    wake: threading.Lock = field(default_factory=threading.Lock)
     outcome: Mapping[RunKey, Standing] | Failure | None = None
 
 
@@ -72,14 +72,14 @@ class StepCommits:
         return standing is None
 
     def _in_group(self, me: _Waiting) -> Mapping[RunKey, Standing] | Failure:
-        me.turn.acquire()
+        me.wake.acquire()
         with self._lock:
             self._line.append(me)
             waits = len(self._line) > 1
             if len(self._line) == self._expected:
                 self._complete.set()
         if waits:
-            me.turn.acquire()
+            me.wake.acquire()
         if me.outcome is None:
             self._gather()
             group = self._group()
@@ -92,7 +92,7 @@ class StepCommits:
                 self._line = [each for each in self._line if each.outcome is None]
                 following = self._line[:1]
             for each in (*following, *group[1:]):
-                each.turn.release()
+                each.wake.release()
         assert me.outcome is not None
         return me.outcome
 

@@ -47,14 +47,14 @@ class _Later(NamedTuple):
 
 
 class HandlerTransaction(Joined):
-    """A database transaction of a handler, a *block*. It commits only if the attempt still owns its run.
+    """A block of a handler. It commits only if the attempt still owns its run.
 
-    With a `checkpoint`, it commits at the end of its `with`. An idle block ends there, too (`idle_blocks.py`). Any other has
-    then only `ended`, and whoever has called the handler or the step calls `finish` (`ended_blocks.py`). A *later block*
-    continues an ended one, under a savepoint.
+    With a `checkpoint`, it commits at the end of its `with`. A block that has neither written nor locked ends there,
+    too (`idle_blocks.py`). Any other has then only `ended`, and the caller of the handler or step calls `finish`
+    (`ended_blocks.py`). A later `with` continues an ended block, under a savepoint.
 
-    Until then, `attempt.writes.block` refers to this object, so that calls of `ctx` join the transaction. A subclass for the
-    connection of a framework replaces the methods under "The connection".
+    Until `finish`, `attempt.writes.block` refers to this object, so that calls of `ctx` join the transaction. A
+    subclass for the connection of a framework replaces the methods under "The connection".
     """
 
     def __init__(self, attempt: Attempt, pools: Pools, checkpoint: Any, *, raw: bool = False) -> None:
@@ -75,8 +75,8 @@ class HandlerTransaction(Joined):
         """The error that has kept a later block from ending. The transaction cannot commit any more."""
         self._connection: Any = None
         self._lock = threading.RLock()
-        self._turn = asyncio.Lock()
-        """The threads and the tasks of the handler take turns on the connection."""
+        self._task_lock = asyncio.Lock()
+        """The threads and the tasks of the handler use the connection one at a time."""
 
     def __enter__(self) -> Any:
         self.is_async = False
@@ -141,7 +141,7 @@ class HandlerTransaction(Joined):
         """The asyncio twin of `run`."""
         if not self.is_async:
             return self.run(txn)
-        async with self._turn:
+        async with self._task_lock:
             return await run_awaited(self._request(txn))
 
     def _request[T](self, txn: Transaction[T]) -> SyncOrAsync[T]:

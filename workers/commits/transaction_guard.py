@@ -1,8 +1,8 @@
 """Guards the connection of `ctx.transaction()`: whatever the handler does with it, nothing commits without the run's completion.
 
-SQLAlchemy's events catch a commit or rollback through the connection's methods, on every store. `Store.forbid_commit` catches
-one through the driver's methods or in SQL text.
-All code here is synchronous. For an asyncio connection, it runs in `run_sync`.
+SQLAlchemy's events catch a commit or rollback through the connection's methods, on every store. `Store.forbid_commit`
+catches one through the driver's methods or in SQL text. All code here is synchronous. For an asyncio connection, it
+runs in `run_sync`.
 """
 
 from collections.abc import Iterator
@@ -22,12 +22,12 @@ class Guard:
 
     def __init__(self, connection: sa.Connection, store: Store, savepoints: Savepoints) -> None:
         self._connection, self.savepoints = connection, savepoints
-        self._forbid_commit = ExitStack()
+        self._commits_forbidden = ExitStack()
         self._ended: str | None = None
         """The call with which the handler tried to end the transaction. The guard rolled the transaction back at that point."""
         try:
             connection.begin()
-            self._forbid_commit.enter_context(store.forbid_commit(connection))
+            self._commits_forbidden.enter_context(store.forbid_commit(connection))
         except BaseException:
             connection.invalidate()
             connection.close()
@@ -36,7 +36,7 @@ class Guard:
         _GUARDS[connection] = self
 
     def flush(self) -> None:
-        """Writes what the handler's sessions still hold. Raises Refused if the transaction cannot commit any more."""
+        """Writes the open changes of the handler's sessions. Raises Refused if the block cannot commit any more."""
         self.refuse_if_ended()
         self._sessions.commit()
         self.refuse_if_ended()
@@ -67,10 +67,10 @@ class Guard:
         self._sessions.close()
         try:
             if error is None:
-                self._forbid_commit.close()
+                self._commits_forbidden.close()
                 connection.commit()
             else:
-                self._forbid_commit.__exit__(type(error), error, error.__traceback__)
+                self._commits_forbidden.__exit__(type(error), error, error.__traceback__)
                 connection.rollback()
                 if isinstance(error, sa.exc.InvalidRequestError):  # the handler found the connection closed
                     self.refuse_if_ended()

@@ -38,8 +38,8 @@ def refuse(handler: str, value: object) -> None:
     for _ in range(_DEPTH + 1):
         inside: dict[int, object] = {}
         for each in level:
-            if (members := _parts(each)) is not None:
-                inside.update({id(member): member for member in members if type(member) not in PLAIN})
+            if (parts := _parts(each)) is not None:
+                inside.update({id(part): part for part in parts if type(part) not in PLAIN})
             elif remedy := _remedy(each):
                 what = type(each).__name__ if each is value else f"{type(value).__name__} with a {type(each).__name__}"
                 raise NoRetry(f"handler {handler} returned a {what}, whose work is not done: {remedy}")

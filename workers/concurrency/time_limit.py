@@ -1,17 +1,17 @@
-"""A timeout that does not blame its block for the time in which other code has held up the event loop."""
+"""A timeout that does not count the time in which other code has blocked the event loop."""
 
 import asyncio
 from collections.abc import Callable
 from typing import Any, Self
 
 LATE_SECONDS = 0.05
-"""A timer that rings later than this shows that the loop was held up."""
+"""A timer that rings later than this shows that the loop was blocked."""
 CATCH_UP_SECONDS, CATCH_UPS = 0.25, 3
-"""The time that the loop then gets, and how often. The block itself may be holding up the loop, so this has to end."""
+"""The time that the loop then gets, and how often. The timed code itself may block the loop, so this has to end."""
 
 
 class TimeLimit:
-    """Like `asyncio.timeout`, but a loop that was held up first delivers the answers that have arrived meanwhile.
+    """Like `asyncio.timeout`, but a loop that was blocked first delivers the answers that have arrived meanwhile.
 
     on_expiry: is called when the block is cancelled.
     """

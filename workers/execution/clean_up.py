@@ -71,7 +71,7 @@ def _is_single(call: Step, children: Sequence[Outcome]) -> bool:
 
 
 def _await_children(store: Store, call_id: str, since: str) -> Queries[None]:
-    """A dead job has stopped, so it holds up nothing. Nor does a child that runs on for other jobs."""
+    """A dead job has stopped, so it delays nothing. Nor does a child that runs on for other jobs."""
     states = yield from left_of(store, call_id, (*OPEN, *OUTCOMES))
     awaited = [f"job {job} has not stopped" for job, state in states.items() if state in OPEN]
     if not awaited:

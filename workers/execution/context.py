@@ -89,7 +89,7 @@ def _call(name: str, *, awaited: bool = False) -> StepCall:
 
 
 class RunContext(CallingRun, SharingRun):
-    """The context of an attempt. `rota.Context` documents its members.
+    """The context of an attempt. `rota.Context` documents its attributes and methods.
 
     lease: the worker's lease. None if another process watches it.
     """
@@ -215,12 +215,12 @@ class RunContext(CallingRun, SharingRun):
     def astep(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Coroutine[Any, Any, Any]:
         return self._to_await(name, step_retries.step(self._steps, _call(name, awaited=True), function, args, kwargs))
 
-    def _to_await[T](self, name: object, work: SyncOrAsync[T]) -> Coroutine[Any, Any, T]:
+    def _to_await[T](self, name: object, code: SyncOrAsync[T]) -> Coroutine[Any, Any, T]:
         """Notes a step's coroutine, so that a handler which forgets to await it does not succeed."""
         noted = self._steps.to_await
         if noted and getcoroutinestate(noted[-1][1]) != CORO_CREATED:
             noted.pop()
-        noted.append((name, coroutine := run_awaited(work)))
+        noted.append((name, coroutine := run_awaited(code)))
         return coroutine
 
     def patched(self, name: str) -> bool:
@@ -504,9 +504,9 @@ class RunContext(CallingRun, SharingRun):
             raise superseded(attempt)
 
         def queries() -> Queries[T]:
-            holds = yield from self._pools.store.holds(attempt.run.key, attempt.run.fence)
+            owns = yield from self._pools.store.holds(attempt.run.key, attempt.run.fence)
             succeeded = attempt.execution.phase == "returned" or self._whole.writes.commit != "none"
-            if not (holds or succeeded):
+            if not (owns or succeeded):
                 raise superseded(attempt)
             return (yield from txn.queries())
 

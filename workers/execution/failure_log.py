@@ -1,4 +1,4 @@
-"""The exceptions of failed attempts: their tracebacks, their log lines, and the memory that they hold."""
+"""The exceptions of failed attempts: their tracebacks, their log lines, and the memory that they keep alive."""
 
 import json
 import logging
@@ -112,7 +112,7 @@ def _as_traceback(from_inside: Iterable[FrameType]) -> TracebackType | None:
 
 
 def release(error: BaseException | None) -> None:
-    """Removes the tracebacks of an exception and its causes. They hold the local variables of the handler.
+    """Removes the tracebacks of an exception and its causes. They keep the local variables of the handler.
 
     An exception is often part of a reference cycle, and an idle worker does not collect those. `traceback.clear_frames` is no
     alternative, because it closes coroutines that are still in use.

@@ -1,15 +1,15 @@
 """Runs isolated handlers (`@app.handler(isolate="process")`) in separate processes, which can be killed.
 
-This is the worker's side, and `workers/execution/isolated_child.py` is the other. A process loads the app once and then runs one attempt after
-the other. If an attempt is cancelled or exceeds its timeout, the worker kills the process with all its child processes, and
-replaces it. This module runs in the event loop.
+This is the worker's side, and `isolated_child.py` is the other. A process loads the app once and then runs one attempt
+after the other. If an attempt is cancelled or exceeds its timeout, the worker kills the process with all its child
+processes, and replaces it. This module runs in the event loop.
 
 Loading an app takes as long as hundreds of short attempts. So an attempt that finds no idle process takes whichever is free first,
 a new one or a used one. Only a few processes start at a time, because more would slow each other down. That number doubles while
 an attempt keeps waiting: the handlers may be long, or the app's import may wait for something other than a core.
 
-A process that reaches `--max-runs` or `--max-memory` is recycled. This *outgoing* process keeps taking attempts until
-its successor has loaded the app. After that, it ends as soon as it is idle.
+A process that reaches `--max-runs` or `--max-memory` is recycled. It keeps taking attempts until its successor has
+loaded the app. After that, it ends as soon as it is idle.
 
 No process is a fork. Apps open connections and start threads on import, and each process needs its own.
 """
@@ -263,7 +263,7 @@ class Isolated:
         app = self.settings.app
         try:
             child = _Child(self.settings, self.prepare, self.metrics)
-        except OSError as error:  # for example, the host is out of memory
+        except OSError as error:  # for example, the machine is out of memory
             raise CannotStart(f"no process for the handler: {error}") from error
         try:
             async with TimeLimit(START_SECONDS):

@@ -92,9 +92,8 @@ class SharedCall:
                 self._wanting, item.wants, item.woken = self._wanting - item.wants, False, loop.create_future()
                 if self._task and self._handler.is_async and not self._wanting:
                     self._task.cancel()
-                if (
-                    attempt.cancelled or attempt.lost
-                ):  # at a timeout it stays, as a thread does, until the worker gives it up
+                # At a timeout it stays, as a thread does, until the worker gives it up.
+                if attempt.cancelled or attempt.lost:
                     count(done, attempt)  # the next job of its order key still has to wait for the function
                     raise
         self._wanting -= item.wants
@@ -184,9 +183,7 @@ class Gathering:
             if not call.room:
                 del self._open[kind]
                 self._end_wait(call)
-            if (
-                self.waiting >= self._slots * items.size
-            ):  # as with many keys: the worker must not take the whole backlog
+            if self.waiting >= self._slots * items.size:  # as with many keys. The worker must not take a whole backlog
                 for each in [*self._timers]:
                     self._end_wait(each)
 

@@ -16,7 +16,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import Refused
 from rota.sched.base.ids import RunKey
-from rota.sched.broker.work import WorkItem
+from rota.sched.broker.code import WorkItem
 from rota.sched.model.attempts import Begun
 from rota.sched.store.sql.connection import READS
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
@@ -76,7 +76,7 @@ def _only_read(engine: sa.Engine) -> None:
 async def why_it_stops(pools: Pools, handler: Handler[..., Any], key: RunKey, row: Mapping[str, Any]) -> str | None:
     """Says why the run or job of a list's row would not meet its stored calls. None if it does."""
     attempt, loop = _attempt(handler, key, row), asyncio.get_running_loop()
-    start = StartVariables(copy_context(), lambda _, work: asyncio.run_coroutine_threadsafe(work, loop).result())
+    start = StartVariables(copy_context(), lambda _, code: asyncio.run_coroutine_threadsafe(code, loop).result())
     attempt.execution.variables = variables = start.copy()
 
     def invoke() -> Any:

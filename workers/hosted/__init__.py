@@ -1,8 +1,8 @@
-"""Runs handlers in the worker of another framework, the *host*. Celery's worker is one.
+"""Runs handlers in a host, such as Celery's worker.
 
-The host starts a *bridge*, which is an ordinary Rota worker in a process of its own. The bridge begins runs, passes
-them to the host over a socket, and stores the outcomes that come back. So leases are renewed even while the host is
-busy, and the bridge needs none of the host's code.
+The host starts a `Bridge`, an ordinary Rota worker in a process of its own. The bridge begins runs, passes them to the
+host over a socket, and stores the outcomes that come back. So leases are renewed even while the host is busy, and the
+bridge needs none of the host's code.
 
     line.py       the messages between the two
     bridge.py     the bridge

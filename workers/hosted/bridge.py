@@ -1,10 +1,10 @@
-"""The bridge: a Rota worker that passes attempts to another framework's worker, the host, and waits for their outcomes.
+"""The Rota worker that passes attempts to a host, and waits for their outcomes.
 
-The host decides when the bridge stops, so the bridge ignores signals. If the host dies, the runs that have not started
-return to their queues, and do not count as lost. The others count as lost, like those of any dead worker.
+The host decides when its `Bridge` stops, so the bridge ignores signals. If the host dies, the runs that have not
+started return to their queues, and do not count as lost. The others count as lost, like those of any dead worker.
 
 Some handlers must not be repeated. If the worker of such a run dies, the run fails for good, but only if its code had
-started. So the bridge records (*notes*) those starts in the store.
+started. So the bridge records those starts in the store.
 """
 
 import asyncio

@@ -149,7 +149,7 @@ def execute(attempt: Attempt) -> End:
         value, error = None, raised
     finally:
         INHERITANCE.reset(before)
-        # Also after a return: a leftover thread may submit only while the attempt holds its run.
+        # Also after a return: a leftover thread may submit only while the attempt owns its run.
         attempt.execution.phase = "raised"
         here.reporting.discard(attempt)
     run_now(outlast(attempt, here.pools, failed=error is not None))

@@ -1,4 +1,4 @@
-"""The messages between a *host*, such as Celery's worker, and its *bridge*, the Rota worker that feeds it runs.
+"""The messages between a host and its `Bridge`.
 
 Each message is a pickled tuple that begins with its kind. The host first sends a `Spec`.
 

@@ -1,6 +1,6 @@
 """Preserves the logs and stacks of attempts that run in a host's forked processes, in case such a process is killed.
 
-Each attempt writes its log to a *slot* in a file that the host shares with its forks (`workers/execution/crash_log.py`).
+Each attempt writes its log to its own part of a `CrashLog`, which the host shares with its forks.
 """
 
 import faulthandler

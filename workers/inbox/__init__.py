@@ -1,1 +1,1 @@
-"""The messages that a worker holds, and the order in which their runs begin."""
+"""A worker's unacknowledged messages, and the order in which their runs begin."""

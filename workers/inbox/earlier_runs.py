@@ -1,9 +1,9 @@
 """Lets urgent runs pass a backlog, and a run that has waited for a limit or an order key keep its place in it.
 
-A scheduler publishes such a run when its turn comes, so its message joins the end of the queue. The broker cannot move
-it forward. Before a worker with a backlog begins *plain* runs, which have no limit and no order key, it therefore asks the
-store for published runs of the other kind that were due earlier. It begins those instead, without a message. Whichever
-worker receives the message later drops it like any duplicate (docs/decisions/0043-workers-ask-for-earlier-runs.md).
+A scheduler publishes such a run only when it may start, so its message joins the end of the queue. The broker cannot
+move it forward. Before a worker with a backlog begins runs without a limit or an order key, it therefore asks the store
+for published runs of the other kind that were due earlier. It begins those instead, without a message. The worker that
+receives the message later drops it like any duplicate (docs/decisions/0043-workers-ask-for-earlier-runs.md).
 
 The same query finds the runs that are more urgent than the backlog, whichever kind of runs that has.
 """
@@ -36,7 +36,8 @@ SAVED_SECONDS = 0.25
 class _Backlog:
     """What a worker knows of a queue's backlog.
 
-    places: the number of plain runs that have begun since the last earlier run. So many earlier runs may begin next.
+    places: the number of runs without a limit or an order key that have begun since the last earlier run. So many
+        earlier runs may begin next.
     urgent_places: the same for runs of any kind. Only urgent runs may use these places.
     lowest: the lowest priority among the runs that the latest batch has begun with their messages.
     owes: the latest batch has begun only earlier runs, so the next one belongs to the others.

@@ -1,7 +1,7 @@
 """Handles the messages of a worker's runs: queues them until a slot is free, and settles them with the broker.
 
-A bundle is one message with several runs. The worker acknowledges it when each run has ended, or has a confirmed message of its
-own. If the broker delivers a bundle again, the store decides about each run, as it does for any duplicate.
+The worker acknowledges a bundle when each of its runs has ended, or has a confirmed message of its own. If the broker
+delivers a bundle again, the store decides about each run, as it does for any duplicate.
 
 The delay ladder is the broker's set of delay queues. It delivers a message again after a given time.
 """
@@ -225,7 +225,7 @@ class WeightedQueue(FairQueue):
         """
         now = time.monotonic()
         expected = {queue for queue in self.backlogs if now < self._awaited.get(queue, math.inf)}
-        turns, awaited = self.strides.deal(most, {queue: len(runs) for queue, runs in self._queues.items()}, expected)
+        picks, awaited = self.strides.deal(most, {queue: len(runs) for queue, runs in self._queues.items()}, expected)
         if awaited is not None:
             self._awaited.setdefault(awaited, now + AWAIT_SECONDS)
-        return [self._queues[queue].popleft() for queue in turns]
+        return [self._queues[queue].popleft() for queue in picks]

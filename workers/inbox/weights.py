@@ -1,13 +1,13 @@
 """The rule by which queues with weights share the starts of a worker. It reads no clock and does no I/O.
 
-This is stride scheduling. A *turn* is the right to start one run. Each queue is due at a point of a virtual time, and
-the queue that is due first gets the next turn. A turn moves its queue ahead by a stride, which is inversely
-proportional to its weight. So the turns of a queue are evenly spread, and every queue gets one sooner or later.
+This is stride scheduling. Each queue is due at a point of a virtual time, and the queue that is due first is picked to
+start one run. Each pick moves the queue ahead by a stride, which is inversely proportional to its weight. So the picks
+of a queue are evenly spread, and every queue is picked sooner or later.
 
 A queue without a waiting run is in one of two states:
 
-    idle      it has no work. The others use its turns, and it saves none for later
-    expected  it has a backlog whose next messages have not arrived yet. The others wait when its turn has come
+    idle      it has no work. The others get its picks, and it saves none for later
+    expected  it has a backlog whose next messages have not arrived yet. The others wait when it is due first
 
 Short runs need the state `expected`. They end as fast as they arrive, so few ever wait in the worker. Without that
 state, the broker's order of delivery would decide the shares, and not the weights.
@@ -20,7 +20,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 
 class Strides:
-    """Deals turns to queues by their weights.
+    """Picks queues by their weights.
 
     >>> Strides({"urgent": 3, "bulk": 1}).deal(5, {"urgent": 9, "bulk": 9})
     (['urgent', 'bulk', 'urgent', 'urgent', 'urgent'], None)
@@ -34,7 +34,7 @@ class Strides:
     def deal(
         self, most: int, waiting: Mapping[str, int], expected: Collection[str] = ()
     ) -> tuple[list[str], str | None]:
-        """Returns the queues that get the next turns, up to `most`, and the expected queue whose turn stopped the deal, if any.
+        """Returns up to `most` picks, and the expected queue for which the next pick has to wait, if any.
 
         waiting: the number of runs that each queue can start now.
         """
@@ -43,14 +43,14 @@ class Strides:
             (due, self._stride[queue], queue) for queue, due in self._due.items() if left[queue] or queue in expected
         ]
         heapq.heapify(line)  # of two queues that are due together, the heavier one comes first
-        turns: list[str] = []
+        picks: list[str] = []
         now, awaited = None, None
-        while line and len(turns) < most:
+        while line and len(picks) < most:
             due, stride, queue = line[0]
             if not left[queue]:
                 awaited = queue
                 break
-            turns.append(queue)
+            picks.append(queue)
             left[queue] -= 1
             now, self._due[queue] = due, due + stride
             if left[queue] or queue in expected:
@@ -59,13 +59,13 @@ class Strides:
                 heapq.heappop(line)
         if now is not None:
             self._due = {queue: max(due, now) for queue, due in self._due.items()}
-        return turns, awaited
+        return picks, awaited
 
-    def refund(self, turns: Iterable[str]) -> None:
-        """Takes back turns whose runs have not started."""
-        unused = Counter(turns)
+    def refund(self, picks: Iterable[str]) -> None:
+        """Takes back picks whose runs have not started."""
+        unused = Counter(picks)
         for queue, number in unused.items():
             self._due[queue] -= number * self._stride[queue]
-        if unused:  # the virtual time goes back for all queues, or an idle one would have to wait for these turns
+        if unused:  # the virtual time goes back for all queues, or an idle one would have to wait for these picks
             now = min(self._due[queue] for queue in unused)
             self._due = {queue: min(due, now + self._stride[queue]) for queue, due in self._due.items()}

@@ -11,14 +11,14 @@ from rota.workers.concurrency.shared_files import new_file
 class Lock(IntEnum):
     """Each lock is a byte of a file.
 
-    SUSPECT_LOCK: taken by the process that runs a *suspect*, or is about to, so that the worker runs only one at a time. A
-        suspect is a run that may crash its worker, and therefore runs alone (`suspects.py`).
+    SUSPECT: taken by the process that runs a suspect, or is about to, so that the worker runs only one at a time
+        (`suspects.py`).
     PAUSE: taken by that process while no other run may begin.
     BUSY: shared by each process that may begin runs, or still has runs that must end before the suspect starts. The
         suspect's process waits until it can take this lock for itself.
     """
 
-    SUSPECT_LOCK = 0
+    SUSPECT = 0
     PAUSE = 1
     BUSY = 2
 

@@ -1,8 +1,8 @@
 """Runs worker processes under one parent. Each has its own id and lease in the store, and none outlives the parent.
 
-The parent serves the metrics and the health of all of them. It restarts a process that has ended or hangs at its start, and *recycles* one
-that has reached `--max-runs` or `--max-memory`. The outgoing process keeps working until its successor consumes the
-queues. Then it *retires*: it takes no more runs, and has unlimited time to finish its current ones.
+The parent serves the metrics and the health of all of them. It restarts a process that has ended or hangs at its start,
+and recycles one that has reached `--max-runs` or `--max-memory`. The outgoing process keeps working until its successor
+consumes the queues. Then it takes no more runs, and has unlimited time to finish its current ones (`retire`).
 """
 
 import asyncio
@@ -234,7 +234,7 @@ class _Supervised:
             log.info("replacing worker process %s: it %s", pid, why)
             try:
                 self.successor = self._spawn()
-            except OSError as error:  # for example, the host is out of memory
+            except OSError as error:  # for example, the machine is out of memory
                 self._try_later(f"cannot start: {error}")
         elif not self._crowded:
             log.warning(
@@ -285,7 +285,7 @@ class WorkerProcesses:
 
     def __init__(self, settings: Settings, child: Callable[[Settings, ParentPipe], int], ports: int = 1) -> None:
         self._settings, self._child = settings, child
-        self._places: list[_Supervised] = []
+        self._supervised: list[_Supervised] = []
         self._refusal: RotaError | None = None
         self.code = 0
         """The exit code."""
@@ -294,13 +294,15 @@ class WorkerProcesses:
             metrics = self.metrics = ProcessMetrics(patience=3.0)  # longer than a worker waits for its own children
             for number in range(ports):
                 monitor.open_port(
-                    settings.metrics, None if number else metrics, lambda: metrics.health() | _problems(self._places)
+                    settings.metrics,
+                    None if number else metrics,
+                    lambda: metrics.health() | _problems(self._supervised),
                 )
 
     @property
     def started(self) -> bool:
         """Whether a process has joined, and has announced its handlers."""
-        return any(place.process.state.started for place in self._places)
+        return any(one.process.state.started for one in self._supervised)
 
     async def run(self, stop: asyncio.Event) -> None:
         """Runs the processes until `stop` is set. Raises the error with which one of the first has ended."""
@@ -310,36 +312,36 @@ class WorkerProcesses:
 
     def supervise(self, stopping: Callable[[], bool]) -> int:
         """Runs the processes until `stopping` returns True, and drains them. Returns the exit code."""
-        settings, places = self._settings, self._places
+        settings, supervised = self._settings, self._supervised
         refusals, refuse = mp.Pipe(duplex=False)  # an exit code would not do: a handler can exit with any
         spawn = partial(_Process, settings, self._child, refuse, self.metrics, Locks.for_children())
         starts = _Starts()
-        places.extend(_Supervised(lambda: starts.watch(spawn()), settings.lease) for _ in range(settings.processes))
-        first = {place.process.pid for place in places}
+        supervised.extend(_Supervised(lambda: starts.watch(spawn()), settings.lease) for _ in range(settings.processes))
+        first = {one.process.pid for one in supervised}
         while not (self._refusal or stopping()):
             if refusals.poll(_TEND_SECONDS):
                 pid, error = refusals.recv()
                 self._refusal = error if pid in first else None
             elif not stopping():
-                for place in places:
-                    place.tend()
+                for one in supervised:
+                    one.tend()
                 starts.tend()
-        children = [each for place in places for each in place.living()]
+        children = [each for one in supervised for each in one.living()]
         _drain(children, settings.drain_timeout + EXIT_SECONDS + 0.5)  # by then, each has closed its connections
         # Two kinds of exit are no failure. SIGTERM kills a worker only before it has joined or after it has left, when
         # it has no runs. And Ctrl-C can end a successor with any exit code while it starts.
-        starting = [place.successor for place in places]
+        starting = [one.successor for one in supervised]
         codes = [each.exitcode or 0 for each in children if each not in starting and each.exitcode != -signal.SIGTERM]
         return self._refusal.exit_code if self._refusal else max(map(abs, codes), default=0)
 
 
-def _problems(places: list[_Supervised]) -> dict[str, str]:
+def _problems(supervised: list[_Supervised]) -> dict[str, str]:
     """Combines the health of the processes. The worker is live only if all are, and ready if any process that takes runs is."""
     found = {}
-    for each in [each for place in places for each in place.living()]:
+    for each in [each for one in supervised for each in one.living()]:
         if why := each.problems().get("/live"):
             found["/live"] = why
-    unready = [place.process.problems().get("/ready") for place in places if place.process.exitcode is None]
+    unready = [one.process.problems().get("/ready") for one in supervised if one.process.exitcode is None]
     if all(unready):
         found["/ready"] = next(filter(None, unready), "not ready: no worker process is running")
     return found

@@ -62,7 +62,7 @@ class TaskOrder:
         self._permits: dict[Call, asyncio.Future[None]] = {}
         """The future on which the task of a call waits until it may store its outcome, or while it is parked."""
         self._storing: list[Call] = []
-        """The call that stores its outcome. A step with an open transaction may pass it, since it may hold its locks."""
+        """The call that stores its outcome. A step with an open block may pass it, since it may hold its locks."""
         self._passing: Call | None = None
         self._own: set[asyncio.Task[Any]] = set()
         """Rota's own requests, and the ends of cancelled calls. No new call begins meanwhile."""
