@@ -89,7 +89,7 @@ def _call(name: str, *, awaited: bool = False) -> StepCall:
 
 
 class RunContext(CallingRun, SharingRun):
-    """The context of an attempt. `rota.Context` documents its members.
+    """The context of an attempt. `rota.Context` documents its attributes and methods.
 
     lease: the worker's lease. None if another process watches it.
     """
@@ -215,12 +215,12 @@ class RunContext(CallingRun, SharingRun):
     def astep(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Coroutine[Any, Any, Any]:
         return self._to_await(name, step_retries.step(self._steps, _call(name, awaited=True), function, args, kwargs))
 
-    def _to_await[T](self, name: object, work: SyncOrAsync[T]) -> Coroutine[Any, Any, T]:
+    def _to_await[T](self, name: object, code: SyncOrAsync[T]) -> Coroutine[Any, Any, T]:
         """Notes a step's coroutine, so that a handler which forgets to await it does not succeed."""
         noted = self._steps.to_await
         if noted and getcoroutinestate(noted[-1][1]) != CORO_CREATED:
             noted.pop()
-        noted.append((name, coroutine := run_awaited(work)))
+        noted.append((name, coroutine := run_awaited(code)))
         return coroutine
 
     def patched(self, name: str) -> bool:
@@ -379,11 +379,8 @@ class RunContext(CallingRun, SharingRun):
 
     def _block_on(self, store: Store) -> Block | None:
         """The open block that the requests of a `Client` join, as those of `ctx` do."""
-        return (
-            block
-            if (block := self._attempt.writes.block) and default.is_store_of(self, store, self._pools.store)
-            else None
-        )
+        block = self._attempt.writes.block
+        return block if block and default.is_store_of(self, store, self._pools.store) else None
 
     @contextmanager
     def _submitting(
@@ -507,9 +504,9 @@ class RunContext(CallingRun, SharingRun):
             raise superseded(attempt)
 
         def queries() -> Queries[T]:
-            holds = yield from self._pools.store.holds(attempt.run.key, attempt.run.fence)
+            owns = yield from self._pools.store.holds(attempt.run.key, attempt.run.fence)
             succeeded = attempt.execution.phase == "returned" or self._whole.writes.commit != "none"
-            if not (holds or succeeded):
+            if not (owns or succeeded):
                 raise superseded(attempt)
             return (yield from txn.queries())
 
@@ -592,9 +589,8 @@ class RunContext(CallingRun, SharingRun):
     def _checkpoint(self, value: Any, *, awaited: bool) -> SyncOrAsync[None]:
         attempt, text = self._attempt, results.checkpoint(value)
         self._check_in_time()
-        if (
-            block := attempt.writes.block
-        ):  # a rollback has to undo the checkpoint, and after the commit no attempt reads it
+        if block := attempt.writes.block:
+            # A rollback has to undo the checkpoint, and after the commit no attempt reads it.
             block.replace_checkpoint(text)
         elif not attempt.is_trial:
             refuse_checkpoint_if_pending(attempt)

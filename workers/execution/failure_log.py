@@ -1,4 +1,4 @@
-"""The exceptions of failed attempts: their tracebacks, their log lines, and the memory that they hold."""
+"""The exceptions of failed attempts: their tracebacks, their log lines, and the memory that they keep alive."""
 
 import json
 import logging
@@ -55,9 +55,8 @@ def log_death(attempt: Attempt, end: End, error: BaseException | None) -> None:
 
     If the exception quotes a secret argument, those tools get a stand-in.
     """
-    if not log.isEnabledFor(logging.ERROR) or (
-        attempt.handler.hosted and attempt.execution.started
-    ):  # its host has logged it
+    host_has_logged = attempt.handler.hosted and attempt.execution.started
+    if host_has_logged or not log.isEnabledFor(logging.ERROR):
         return
     stored = json.loads(end.error or "{}")
     if error is not None and not _quotes_secret(attempt, error):
@@ -113,7 +112,7 @@ def _as_traceback(from_inside: Iterable[FrameType]) -> TracebackType | None:
 
 
 def release(error: BaseException | None) -> None:
-    """Removes the tracebacks of an exception and its causes. They hold the local variables of the handler.
+    """Removes the tracebacks of an exception and its causes. They keep the local variables of the handler.
 
     An exception is often part of a reference cycle, and an idle worker does not collect those. `traceback.clear_frames` is no
     alternative, because it closes coroutines that are still in use.
