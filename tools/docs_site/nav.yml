@@ -76,6 +76,7 @@ nav:
       - docs/reference/cli.md
       - docs/reference/settings.md
       - docs/reference/*
+      - docs/glossary.md
       - CHANGELOG.md
   - Explanation:
       - docs/explanation/how-it-works.md
