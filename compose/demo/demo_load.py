@@ -7,7 +7,7 @@ import pika
 from app import aeffect, broken, careful_effect, effect, flaky_effect, plain
 from rota import Client, after, cron, every
 lazy from accounts import Acknowledged
-lazy from members import Members
+lazy from nodes import Nodes
 lazy from rota.sched.model.request import Submittable
 
 API_BATCHES = 46
@@ -26,7 +26,7 @@ SPREAD = 20.0
 
 
 def schedules(store: str, acks: Acknowledged) -> None:
-    """Add six cron schedules, each in another time zone, and six intervals. Ticks delayed by a killed member run late."""
+    """Add six cron schedules, each in another time zone, and six intervals. Ticks delayed by a killed node run late."""
     with Client.open(store) as client:
         for tz, step in ZONES.items():
             key = f"cron-{tz.replace('/', '-')}"
@@ -86,11 +86,11 @@ def slow_plain(store: str, acks: Acknowledged, count: int, hold: float) -> None:
     acks.record(acks.plain, ids, keys)
 
 
-def by_cli(members: Members, acks: Acknowledged) -> None:
+def by_cli(nodes: Nodes, acks: Acknowledged) -> None:
     """Submit jobs with `rota submit`."""
     for n in range(CLI_JOBS):
         key = f"cli-{n}"
-        job_id = members.rota("submit", "effect", "--args", json.dumps({"key": key}), "--key", key).strip()
+        job_id = nodes.rota("submit", "effect", "--args", json.dumps({"key": key}), "--key", key).strip()
         acks.record(acks.effects, [job_id], [key])
 
 

@@ -25,7 +25,7 @@ RESET = struct.pack("ii", 1, 0)
 """SO_LINGER with a timeout of zero: closing sends RST, as a crashed peer or a firewall does."""
 
 
-class Link:
+class Connection:
     """One connection through the proxy. `left` is the number of bytes before it is cut, or `None` for no limit."""
 
     def __init__(self, client: asyncio.StreamWriter, server: asyncio.StreamWriter) -> None:
@@ -108,8 +108,8 @@ class Proxy:
     def __init__(self, *targets: int) -> None:
         self.port = 0
         self._targets = deque(targets)
-        self._links: list[Link] = []
-        self._silent: list[Link] = []
+        self._links: list[Connection] = []
+        self._silent: list[Connection] = []
         self._loop = asyncio.new_event_loop()
         self._flowing = asyncio.Event()
         self._flowing.set()
@@ -158,14 +158,14 @@ class Proxy:
         done.wait(seconds + BIND_SECONDS)
         return counts[0] if counts else 0
 
-    def silence(self, ports: Collection[int], pick: float | None, *, close_server: bool) -> list[Link]:
+    def silence(self, ports: Collection[int], pick: float | None, *, close_server: bool) -> list[Connection]:
         """Silence one or all of the connections from these ports, and return them. `pick` selects as in `cut`.
 
         The client's side stays open, and gets no further byte. The server's side is closed with `close_server`. Otherwise it
         stays open, too, even after the client has closed, as behind a NAT that has forgotten the connection.
         """
 
-        async def order() -> list[Link]:
+        async def order() -> list[Connection]:
             links = [
                 link
                 for link in self._links
@@ -180,7 +180,7 @@ class Proxy:
 
         return asyncio.run_coroutine_threadsafe(order(), self._loop).result(BIND_SECONDS)
 
-    def reset(self, links: list[Link]) -> None:
+    def reset(self, links: list[Connection]) -> None:
         """End the silence of connections by resetting both sides."""
         for link in links:
             self._loop.call_soon_threadsafe(link.reset)
@@ -211,7 +211,7 @@ class Proxy:
             writer.close()
             return
         there, back = streams
-        link = Link(writer, back)
+        link = Connection(writer, back)
         self._links.append(link)
         try:
             pumps = [asyncio.ensure_future(link.pump(*way, self._flowing)) for way in ((reader, back), (there, writer))]

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     from nodes import Node
     from plan import Silence
-    from proxy import Link, Proxy
+    from proxy import Connection, Proxy
     from world import World
 
 RESUME = 60.0
@@ -77,7 +77,7 @@ class Silenced:
 
     what: str
     proxy: Proxy
-    links: list[Link]
+    links: list[Connection]
     resumed: float = 0.0
     """Seconds from the fault until work had resumed, or until the run stopped waiting."""
     missing: str = ""

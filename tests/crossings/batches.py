@@ -133,7 +133,7 @@ def add_member(world: World, dice: Dice) -> None:
         job.order_key = None
     world.say(f"{run} adds the member {job} {job.args}")
     RunContext(attempt.attempt, world.place.pools, EndlessLease()).add_members([Submission(call, **job.order)])
-    new = attempt.attempt.pending.jobs[-1]
+    new = attempt.attempt.writes.pending.jobs[-1]
     world.end(attempt, None if dice.chance(0.7) else ValueError())
     if run.state == "succeeded":
         job.id, job.tenant, job.stems = new.id, new.tenant, run.job.bequest

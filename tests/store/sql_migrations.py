@@ -20,6 +20,7 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.values import NewNode
 
+from tests.store.former_names import RESTORE_FORMER_NAMES
 from tests.store.old_jobs import NOW, OLD_JOBS
 from tests.store.schema import test_former_keys as former_keys
 from tests.store.schema import test_former_pauses as former
@@ -150,7 +151,7 @@ def test_doctor_and_nodes_ask_for_a_missing_migration(new_url):
             cluster.run(cluster.store.identity())
         SqlStore.migrate(cluster.store)
         assert cluster.run(cluster.store.checkup())[0].state == "ok"
-        execute(cluster.store, "update rota_migration set version_num = '0002'")
+        execute(cluster.store, "update rota_migration set version_num = '0002'", *RESTORE_FORMER_NAMES)
         check = cluster.run(cluster.store.checkup())[0]
         assert (check.state, ": 0003" in check.text) == ("failed", True)
         SqlStore.migrate(cluster.store)  # as after a failure halfway
@@ -190,7 +191,12 @@ def test_a_store_of_the_first_version_gets_its_missing_table(new_url):
 
 def test_nodes_refuse_a_store_that_lacks_a_migration_of_the_same_schema_version(new_url):
     with opened(new_url()) as cluster:
-        execute(cluster.store, "update rota_migration set version_num = '0019'", "drop table rota_stream")
+        execute(
+            cluster.store,
+            "update rota_migration set version_num = '0019'",
+            "drop table rota_stream",
+            *RESTORE_FORMER_NAMES,
+        )
         with pytest.raises(NotMigrated, match=f"lacks migration {migrate.LATEST}.*rota migrate"):
             cluster.run(cluster.store.identity())
         cluster.store.migrate()
@@ -206,6 +212,7 @@ def test_a_migration_waits_until_no_node_is_live(new_url):
             cluster.store.migrate()
         assert rows(cluster.store)["rota_migration"] == [("0023",)]
         cluster.testbed.silence(old)
+        execute(cluster.store, *RESTORE_FORMER_NAMES)
         cluster.store.migrate()
         assert rows(cluster.store)["rota_migration"] == [(migrate.LATEST,)]
 

@@ -18,6 +18,7 @@ from rota.sched.model.job import Call
 from tests import forks, trust
 from tests.conftest import BOUND
 from tests.integration.conftest import Fleet
+from tests.store.former_names import RESTORE_FORMER_NAMES
 from tests.waiting import until
 
 DJANGO = (sys.executable, "-P", "-m", "django")
@@ -69,6 +70,8 @@ def test_migrate_creates_the_tables_and_catches_up_with_later_releases(empty):
         empty.manage("migrate")
     else:
         empty.sql("update rota_migration set version_num = '0002'")
+        for statement in RESTORE_FORMER_NAMES:
+            empty.sql(statement)
         assert "at version 0002" in empty.manage("migrate", "--check", code=1)
         empty.manage("migrate")
         assert empty.sql("select version_num from rota_migration") > ["0002"]

@@ -10,7 +10,7 @@ from rota.sched.model.limits import PauseLimit
 from rota.sched.model.policy import Policy
 from rota.sched.model.request import new_job
 from rota.sched.scheduler.simulated import SimulatedScheduler
-from rota.sched.store.values import NewNode
+from rota.sched.store import values
 from rota.workers.simulated import SimulatedWorker
 
 app = App("kept")
@@ -28,15 +28,16 @@ def limited(tag: str) -> None: ...
 app.schedule("declared", work.call("declared"), every("30d"))
 
 
-class Members:
+class Nodes:
     def __init__(self, client):
         self.client, self.scheduler, self.worker = client, SimulatedScheduler(client), SimulatedWorker(client, app)
+        self.worker_id = getattr(self.worker, "node", None) or self.worker.member  # its name up to 0.7.0
 
     def begin(self):
         """Begins all runs that can, and returns them by their tags."""
         messages = [*self.scheduler.claim(), *self.scheduler.claim()]
         refs = [(RunKey(each.job_id, each.scheduled_for), each.dispatch) for each in messages]
-        begun = self.client.run(self.client.store.begin(self.worker.node, refs)).begun if refs else []
+        begun = self.client.run(self.client.store.begin(self.worker_id, refs)).begun if refs else []
         return {json.loads(run.args)["tag"]: run for run in begun}
 
     def end(self, run, kind, **more):
@@ -45,8 +46,8 @@ class Members:
 
 def fill(client):
     client.store.migrate()
-    nodes, ids = Members(client), {}
-    client.run(client.store.beat(nodes.worker.node, {"trends": {"app": "kept", "handlers": "packed"}}))
+    nodes, ids = Nodes(client), {}
+    client.run(client.store.beat(nodes.worker_id, {"trends": {"app": "kept", "handlers": "packed"}}))
     client.apply(app)
     client.pause("declared", reason="not yet")
     client.cancel("declared")
@@ -65,7 +66,7 @@ def fill(client):
     nodes.end(dead, "dead", reason="halfway", error='{"attempt": 1, "type": "OSError", "message": "no"}')
     nodes.end(runs["ended"], "succeeded")
     ids["second"] = client.submit(work.call("second"), key="document", on_conflict="replace").id
-    ids["waiter"] = client.submit(work.call("waiter"), needs=[client.submit(work.call("node"), after("1d"))]).id
+    ids["waiter"] = client.submit(work.call("waiter"), needs=[client.submit(work.call("member"), after("1d"))]).id
     report = new_job(work.call("report"), after("1d"))._replace(policy=Policy(dead="a run", meta={"app": "mine"}))
     ids["report"] = client.run(client.store.submit([report]))[0].id
     client.run(client.store.limits(PauseLimit("one", None, "ann")))
@@ -77,9 +78,10 @@ def fill(client):
 
 
 def leave(client):
+    """Only the old release runs this, so it uses the names of that release."""
     for node in client.status().members:
         client.run(client.store.leave(node["id"]))
-    client.run(client.store.join(NewNode("worker", "killed", 1, __version__, lease=1e-6)))
+    client.run(client.store.join(values.NewMember("worker", "killed", 1, __version__, lease=1e-6)))
 
 
 def check(client, ids, until):
@@ -88,7 +90,7 @@ def check(client, ids, until):
     assert client.run(client.store.trends("handlers", 3600))[1] == [{"app": "kept", "handlers": "packed"}]
     client.apply(app)
     assert client.get("declared").job["paused_reason"] == "not yet"
-    assert client.get(ids["waiter"]).needs["nodes"] == 1
+    assert client.get(ids["waiter"]).needs["members"] == 1
     assert client.get(ids["report"]).job["policy"] == {"dead": "a run", "meta": {"app": "mine"}}
     second = client.get(ids["second"])
     assert (second.job or second.runs[0])["policy"] == {"after": ids["replaced"]}
@@ -109,7 +111,7 @@ def check(client, ids, until):
     client.resume(ids["paused"])
     client.run(client.store.limits(PauseLimit("one", 0, "")))
     client.submit(limited.call("beyond the limit"))
-    nodes = Members(client)
+    nodes = Nodes(client)
     nodes.scheduler.sweep()
     runs = {}
     until(lambda: runs.update(nodes.begin()) or len(runs) >= 4, "the runs")

@@ -34,8 +34,8 @@ def fill(client):
         client.submit(work.call(), after("1h"), key=key)
     client.submit(work.call(), every("1h"), name="hourly")
     client.pause("paused")
-    for node in (scheduler, worker):
-        client.run(client.store.leave(node.node))
+    for node in client.status().members:
+        client.run(client.store.leave(node["id"]))
 
 
 def write(client):

@@ -19,6 +19,7 @@ from rota.sched.store.conformance.submit import *  # noqa: F403
 from rota.sched.store.values import NewNode
 
 from tests.sql_servers import database_on
+from tests.store.former_names import RESTORE_FORMER_NAMES
 from tests.store.sql import (  # noqa: F401
     execute,
     test_a_job_costs_the_same_in_a_large_store,
@@ -61,6 +62,8 @@ def test_the_tables_hold_all_characters_and_tell_their_case_apart(cluster, inher
         cluster.run(execute(sa.text("alter table rota_job convert to character set latin1")))
         cluster.run(execute(sa.text("drop table rota_migration")))
         cluster.run(execute(sa.text("alter table rota_access rename column amqp_user to username")))
+        for statement in RESTORE_FORMER_NAMES:
+            cluster.run(execute(sa.text(statement)))
         cluster.store.migrate()
     (ref,) = cluster.submit(cluster.job(args='{"city":"Łódź 🚀"}', tenant="acme"))
     assert cluster.future(ref.id)["args"] == {"city": "Łódź 🚀"}

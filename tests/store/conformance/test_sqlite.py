@@ -16,6 +16,7 @@ from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.views import Filter
 
 from tests.store import sql_migrations
+from tests.store.former_names import RESTORE_FORMER_NAMES
 from tests.store.needs import *  # noqa: F403
 from tests.store.sql import (  # noqa: F401
     execute,
@@ -97,7 +98,7 @@ def test_a_database_that_alembic_does_not_know_is_migrated(new_url):
     store = SqlStore(new_url())
     store.migrate()
     rewind = "update rota_migration set version_num = '0016'", "alter table rota_store drop column keep_set_at"
-    sql_migrations.execute(store, *rewind)
+    sql_migrations.execute(store, *rewind, *RESTORE_FORMER_NAMES)
     store._engine.dialect.name = "unheard_of"
     SqlStore.migrate(store)
     sql_migrations.execute(store, "select keep_set_at from rota_store")

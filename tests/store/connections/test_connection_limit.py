@@ -184,7 +184,7 @@ def own_name(first="select 1"):
 @on(POSTGRES)
 async def test_a_part_has_its_own_connection_only_while_it_is_busy(place, monkeypatch):
     monkeypatch.setattr(watchdog, "PING_SECONDS", 0.05)
-    monkeypatch.setattr(node_connections, "TURN_SECONDS", 60.0)
+    monkeypatch.setattr(node_connections, "SHARED_SECONDS", 60.0)
     connections = NodeConnections(place.store, "part shared")
     busy, calm = connections.connection("part busy"), connections.connection("part calm")
     async with connections.tended():

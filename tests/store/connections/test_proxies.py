@@ -20,7 +20,7 @@ KEY_DATA = b"K\0\0\0\x0c"
 """The start of the message BackendKeyData. The id of the process follows."""
 
 
-class Inventing(proxy.Link):
+class Inventing(proxy.Connection):
     """Tells the client another id of the process, and passes on everything else."""
 
     dropped = b""

@@ -290,9 +290,9 @@ def test_a_member_that_died_while_the_clock_was_ahead_is_declared_dead(year):
     cluster.run(cluster.store.beat(worker, {}))
     cluster.sweep()
     year.clock.step(-DAY)
-    assert cluster.sweep().dead_members == []
+    assert cluster.sweep().dead_nodes == []
     dead = []
     for _ in range(4):  # a longer gap between sweeps would count as a stall of the store
         year.clock.step(timedelta(seconds=5))
-        dead += cluster.sweep().dead_members
+        dead += cluster.sweep().dead_nodes
     assert dead == [worker]

@@ -9,6 +9,8 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.store import open_store
 from rota.sched.store.postgres import migrate
 
+from tests.store.former_names import RESTORE_FORMER_NAMES
+
 CLAIM, BEGIN, WAKE = (f"2026-01-01T0{hour}:00:00.000000Z" for hour in (1, 2, 3))
 FOREVER, BEHIND, HELD = (f"9999-12-{day}T00:00:00.000000Z" for day in ("01", "29", "31"))
 OLD = "state, dispatch, due_at, claimed_at, retry_at, ready_at"
@@ -62,6 +64,8 @@ def check_sql_store(store):
         for table, row in inserts("rota_", None, more):
             connection.execute(sa.table(table, *map(sa.column, row)).insert(), row)
         connection.exec_driver_sql("update rota_migration set version_num = '0026'")
+        for statement in RESTORE_FORMER_NAMES:
+            connection.exec_driver_sql(statement)
     store.migrate()
     with store._engine.begin() as connection:
         check(connection.exec_driver_sql, "rota_")

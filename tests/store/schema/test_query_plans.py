@@ -162,7 +162,7 @@ def test_a_poll_of_many_queues_reads_the_lanes_only_of_those_with_rows(cluster, 
     probe = Plan(cluster, cluster.scheduling.claim(node, (), 500), PROBE)
     assert (probe.indexes("job"), probe.indexes("run")) == ({"job_due"}, {"run_ready"})
     assert probe.rows_discarded("job") + probe.rows_discarded("run") == 0
-    assert max(node["Actual Loops"] for node in poll.nodes()) == 2 * PARTITIONS
+    assert max(n["Actual Loops"] for n in poll.nodes()) == 2 * PARTITIONS
 
 
 def test_a_poll_reads_no_jobs_and_runs_that_are_due_much_later(cluster):
@@ -272,7 +272,7 @@ def test_no_index_covers_columns_that_every_attempt_changes(cluster):
     )
     assert {name for name, _ in rows} == {
         *("job_id", "scheduled_for", "part", "queue", "ready_at", "claimed_at"),
-        *("limits", "due_at", "expires_at", "waits_for", "tenant"),
+        *("limit_group", "due_at", "expires_at", "waits_for", "tenant"),
     }
     conditions = " ".join({where for _, where in rows if where})
     assert set(re.findall(r"[a-z]+_at", conditions)) == {"ready_at", "expires_at"}
@@ -359,7 +359,7 @@ def test_statistics_without_held_runs_do_not_slow_down_their_start(cluster, left
         admission.GROUPS: {"most": 2},
         admission.BETWEEN: {"low": "", "high": "]", "most": 5},
         admission.GROUPS_IN: {"gates": groups, "most": 2},
-        admission.AHEAD: {"limits": groups[0], "due_at": "infinity", "most": 2, "priority": 0},
+        admission.AHEAD: {"limit_group": groups[0], "due_at": "infinity", "most": 2, "priority": 0},
         admission.ADMIT: take,
         admission.PROBE: take,
         admission.BEGUN_FIRST: take,

@@ -13,6 +13,7 @@ from rota.sched.model.attempts import End
 from rota.sched.store.conformance.sql import SqlTestbed, cluster  # noqa: F401 - a fixture
 from rota.sched.store.sql.tables import VERSION
 
+from tests.store.former_names import RESTORE_FORMER_NAMES
 from tests.store.sql import execute
 
 # ruff: noqa: F811 - tests take the imported fixture
@@ -29,6 +30,8 @@ def test_an_older_store_gets_the_new_tables(testbed):
         connection.run(execute(sa.text("drop table rota_expected")))
         connection.run(execute(sa.text("drop table rota_migration")))
         connection.run(execute(sa.text("update rota_store set version = 1")))
+        for statement in RESTORE_FORMER_NAMES:
+            connection.run(execute(sa.text(statement)))
         assert connection.run(testbed.store.checkup())[0].remedy == "run `rota migrate`"
         assert testbed.store.migrate() == str(VERSION)
         assert connection.run(testbed.store.checkup())[0].state == "ok"
@@ -66,7 +69,7 @@ def test_a_pause_of_the_store_does_not_count_as_silence(testbed, cluster):
 
     def dead_after(seconds):
         testbed.store.adjust = lambda _: now + timedelta(seconds=seconds)
-        return list(cluster.run(testbed.store.sweep(15.0, (), 240.0)).dead_members)
+        return list(cluster.run(testbed.store.sweep(15.0, (), 240.0)).dead_nodes)
 
     assert [dead_after(seconds) for seconds in (0, 4, 17, 22)] == [[], [], [], [worker]]
 

@@ -35,7 +35,10 @@ ON_FIRST_USE = {
         "store": "status values views",
         "store.common": "changes find_job limits needs on_conflict overdue redrive",
         "store.postgres": "causes filters reading upkeep",
-        "store.postgres.jobs": "admission begin_and_end changes claim fire_schedules limits needs",
+        "store.postgres.jobs": "changes needs",
+        "store.postgres.limits": "admission limits",
+        "store.postgres.runs": "begin_and_end claim",
+        "store.postgres.schedules": "fire_schedules",
         "timing": "backlog edit plan",
     }.items()
     for name in names.split()

@@ -43,7 +43,7 @@ WITHOUT_DATA_OF_TENANTS = {
     *("store", "migration", "number", "duty", "member", "regating", "notice", "queue", "handler", "served"),
     *("broker_in_use", "broker_queue", "broker_consumer", "calendar"),
 }
-OUT_OF_REACH = {"mailbox_lease", "mailbox_binding", "mailbox_letter"}
+OUT_OF_REACH = {"mailbox_lease", "mailbox_binding", "mailbox_message"}
 """They have the events and replies of Celery, which expire."""
 WITH_OWN_STEP = {"job", "run", "dead", "history", "access", "limit", "limits", "latest_start", "broker_message"}
 WITH_OWN_STEP |= {"order_line", "order_note"}
@@ -279,7 +279,8 @@ async def test_the_messages_of_the_postgres_broker_lose_only_the_name(place):
     cluster = place.cluster
     cluster.submit(*(cluster.job(tenant=tenant, handler="acme") for tenant in ("acme", "acme-2", "acme")))
     runs = [
-        work.WorkItem(*(getattr(each, name) for name in work.Work._fields)) for each in cluster.claim(cluster.join())
+        work.WorkItem(*(getattr(each, name) for name in work.WorkItem._fields))
+        for each in cluster.claim(cluster.join())
     ]
     insert = "insert into rota.broker_message (queue, visible_at, properties, body) values ('q', now(), '{}', %s)"
     for body in (b"\0\xff\\", work.encode(*runs), *map(work.encode, runs)):

@@ -83,9 +83,7 @@ class Worker:
         return [self.context(run) for run in begun]
 
     def context(self, run):
-        attempt = Attempt(
-            DeliveredRun(None, None, run.key, "mail", 0.0), run, send, time.monotonic(), checkpoint=run.checkpoint
-        )
+        attempt = Attempt(DeliveredRun(None, None, run.key, "mail", 0.0), run, send, time.monotonic())
         attempt.writes.awaited = True
         return RunContext(attempt, self.pools, EndlessLease())
 

@@ -326,7 +326,7 @@ def test_a_write_waits_for_the_end_of_an_outage(celery, start, monkeypatch):
 
 @pytest.mark.parametrize("returned", [False, True])
 def test_a_run_whose_loss_was_taken_back_may_still_have_sent_its_messages(returned):
-    attempt = SimpleNamespace(checkpoint=None, run=SimpleNamespace(returned=returned))
+    attempt = SimpleNamespace(writes=SimpleNamespace(checkpoint=None), run=SimpleNamespace(returned=returned))
     assert sending.Sender(None, attempt, {"delivery_info": {"redelivered": False}}).repeats is returned
 
 
@@ -1589,8 +1589,10 @@ def test_a_call_that_needs_a_task_which_its_caller_holds_back_fails_at_once(cele
 
 def test_a_revoke_takes_a_few_requests(celery, start, monkeypatch):
     box, result, requests = start(), celery.note.delay(), []
-    run = type(box.client._link).run
-    monkeypatch.setattr(type(box.client._link), "run", lambda link, txn: (requests.append(txn.name), run(link, txn))[1])
+    run = type(box.client._connection).run
+    monkeypatch.setattr(
+        type(box.client._connection), "run", lambda self, txn: (requests.append(txn.name), run(self, txn))[1]
+    )
     result.revoke()
     assert len(requests) < 8, requests
     assert (outcomes(box.run_due()), result.state) == ([], "REVOKED")

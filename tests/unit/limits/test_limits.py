@@ -125,7 +125,7 @@ def group(*gates, held=1000, queue="mail"):
 def test_a_capped_key_does_not_block_the_others():
     limits = {"a": StoredLimit("a", code={"running": 10, "key": "id", "each": {"running": 2}})}
     groups = [group(["a", str(n)]) for n in range(3)]
-    slots = [Slot(groups[0].limits, True, 2, ""), Slot(groups[1].limits, False, 1, "")]
+    slots = [Slot(groups[0].limit_group, True, 2, ""), Slot(groups[1].limit_group, False, 1, "")]
     turns = plan(limits, slots, groups, NOW, 500)
     assert turns.take == {groups[1]: 1, groups[2]: 2}
 
@@ -174,7 +174,7 @@ def test_a_run_that_the_store_sends_back_uses_up_nothing(limit):
         after = replace(limit, state=turns.states_after(started)["a"])
         return plan({"a": after}, [Slot(each, True, 1, "2027") for each in started], [held], NOW, 500).take
 
-    assert (next_take([]), next_take([held.limits])) == ({held: 1}, {})
+    assert (next_take([]), next_take([held.limit_group])) == ({held: 1}, {})
 
 
 def test_the_state_of_a_limit_keeps_no_key_with_a_slow_rate():

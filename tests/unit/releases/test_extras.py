@@ -115,7 +115,7 @@ def test_an_extra_is_installed_only_with_all_its_packages(extra, monkeypatch):
         ("jinja2", "web", console.load_server),
         ("jinja2", "web", lambda: rota.web.Console("sqlite:///jobs.db")),
         ("prometheus_client", "metrics", lambda: monitor.open_port("127.0.0.1:0", None, dict)),
-        ("pymysql", "mysql", lambda: open_store("mysql://127.0.0.1/jobs").link("test")),
+        ("pymysql", "mysql", lambda: open_store("mysql://127.0.0.1/jobs").connection("test")),
         ("pymysql", "mysql", lambda: open_store("mariadb+pymysql://127.0.0.1/jobs").engine("test", 1)),
         ("aiomysql", "mysql", lambda: open_store("mariadb://127.0.0.1/jobs").async_engine("test", 1)),
     ],
@@ -132,7 +132,7 @@ def test_a_feature_without_its_extra_gives_the_remedy(module, extra, use, monkey
 def test_a_missing_driver_of_the_users_choice_is_named_without_the_password(monkeypatch):
     monkeypatch.setitem(sys.modules, "MySQLdb", None)
     with pytest.raises(UsageError, match="needs the module MySQLdb") as raised:
-        open_store("mariadb+mysqldb://rota:secret@127.0.0.1/jobs").link("test")
+        open_store("mariadb+mysqldb://rota:secret@127.0.0.1/jobs").connection("test")
     assert "secret" not in str(raised.value)
 
 

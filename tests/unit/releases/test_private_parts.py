@@ -46,7 +46,7 @@ OWN = {
     "_lock",
     "_raw",
     "_savepoint",
-    "_link",
+    "_connection",
     "_check_path",
     "_read_notes",
     "_note_effect",

@@ -43,7 +43,7 @@ async def test_only_coroutines_that_may_have_blocked_the_loop_are_charged(monkey
         for name in ("bad", "good", "sync", "once")
     ]
     cause, same, other, thread, once = (a_run(handlers[n]) for n in (0, 0, 1, 2, 3))
-    once.started = 1.0  # a hand-back would start it a second time
+    once.execution.started = 1.0  # a hand-back would start it a second time
     written = []
     connection = SimpleNamespace(run=lambda txn: written.extend(txn[1][0]))
     store = AnyStore()

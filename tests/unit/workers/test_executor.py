@@ -284,8 +284,8 @@ async def test_only_attempts_that_have_waited_too_long_for_a_thread_are_taken_ba
         for attempt in attempts:
             attempt.began = 2.0 if attempt is attempts[-1] else 0.0
         bench.executor.submit(attempts)
-        await until_async(lambda: all(each.started for each in attempts[:THREADS]))
+        await until_async(lambda: all(each.execution.started for each in attempts[:THREADS]))
         assert bench.executor.waiting_since(1.0) == [attempts[-2]]
         gate.set()
         await bench.ended(THREADS + 1)
-        assert not attempts[-2].started
+        assert not attempts[-2].execution.started

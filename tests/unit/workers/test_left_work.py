@@ -154,4 +154,8 @@ def test_a_stored_traceback_does_not_show_the_replacement_of_submit():
         pool.submit(int)
 
     shown = traceback_of(raised.value)
-    assert ("test_left_work.py" in shown, "runtime/left_" in shown, "replacements.py" in shown) == (True, False, False)
+    assert ("test_left_work.py" in shown, "concurrency/left_" in shown, "replacements.py" in shown) == (
+        True,
+        False,
+        False,
+    )

@@ -201,7 +201,7 @@ async def test_large_arguments_come_back_in_a_small_batch_and_none_begins_ahead_
         attempt.run = attempt.run._replace(args=json.dumps({"text": "x" * LARGE}))
     free.fill(large)
     assert free.room() == 0
-    large[0].phase = "returned"
+    large[0].execution.phase = "returned"
     assert free.worth_beginning() == 1
     for attempt in large:
         attempt.execution.phase = "returned"
