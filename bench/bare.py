@@ -24,10 +24,10 @@ _PATIENCE = 30.0
 """Seconds to wait for a connection, for the last confirms, and for a thread to end."""
 
 
-class Link:
-    """A pika connection whose event loop runs in a separate thread. `opened` is called with the link once it has a channel."""
+class ThreadedConnection:
+    """A pika connection whose event loop runs in a separate thread. It calls `opened` once it has a channel."""
 
-    def __init__(self, url: str, opened: Callable[[Link], None]) -> None:
+    def __init__(self, url: str, opened: Callable[[ThreadedConnection], None]) -> None:
         self.channel: Any = None
         self.ready = threading.Event()
         self._opened = opened
@@ -66,7 +66,7 @@ class Inserts:
         self._published = 0
         self._unconfirmed: set[int] = set()
         self._moved = threading.Condition()
-        self._out = Link(broker, self._confirm)
+        self._out = ThreadedConnection(broker, self._confirm)
 
     def submit(self, number: int, planned: float) -> None:
         """Insert and publish one arrival."""
@@ -88,7 +88,7 @@ class Inserts:
         self._out.close()
         self._db.close()
 
-    def _confirm(self, link: Link) -> None:
+    def _confirm(self, connection: ThreadedConnection) -> None:
         def on_confirm(frame: Any) -> None:
             tag = frame.method.delivery_tag
             with self._moved:
@@ -98,7 +98,7 @@ class Inserts:
                     self._unconfirmed.discard(tag)
                 self._moved.notify()
 
-        link.channel.confirm_delivery(on_confirm, callback=lambda _: link.ready.set())
+        connection.channel.confirm_delivery(on_confirm, callback=lambda _: connection.ready.set())
 
 
 class Begins:
@@ -115,7 +115,7 @@ class Begins:
         connection = pika.BlockingConnection(pika.URLParameters(broker))
         connection.channel().queue_declare(QUEUE, durable=True, arguments={"x-queue-type": "quorum"})
         connection.close()
-        self._in = Link(broker, self._consume)
+        self._in = ThreadedConnection(broker, self._consume)
         self._beginner = threading.Thread(target=self._begin, daemon=True)
         self._beginner.start()
 
@@ -143,17 +143,17 @@ class Begins:
         self._beginner.join(_PATIENCE)
         self._in.close()
 
-    def _consume(self, link: Link) -> None:
+    def _consume(self, connection: ThreadedConnection) -> None:
         def on_message(channel: Any, method: Any, _: Any, body: bytes) -> None:
             channel.basic_ack(method.delivery_tag)
             with self._moved:
                 self._arrived.append(int(body))
                 self._moved.notify()
 
-        link.channel.basic_qos(
-            prefetch_count=_PREFETCH, callback=lambda _: link.channel.basic_consume(QUEUE, on_message)
+        connection.channel.basic_qos(
+            prefetch_count=_PREFETCH, callback=lambda _: connection.channel.basic_consume(QUEUE, on_message)
         )
-        link.ready.set()
+        connection.ready.set()
 
     def _begin(self) -> None:
         with psycopg.connect(self._store, autocommit=True) as db:

@@ -77,7 +77,7 @@ def holiday(options: argparse.Namespace, report: Report) -> None:
         submit(bench, client, (cron(each, calendar="works", roll="next") for each in expressions))
         bench.db.execute("create temporary table before as select id, scheduled_for from rota.job")
         with bench.node("scheduler"), bench.node("worker"):
-            bench.wait("all members", lambda: bench.value(LIVE) == 1 + 1)
+            bench.wait("all nodes", lambda: bench.value(LIVE) == 1 + 1)
             with live_work(bench.store, 20):
                 time.sleep(2)
                 quiet = datetime.now(UTC)

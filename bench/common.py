@@ -77,7 +77,7 @@ class Size:
     help: str
 
 
-BROKER = Size("rabbitmq", "rabbitmq", "rabbitmq", "the broker of the members: rabbitmq or store")
+BROKER = Size("rabbitmq", "rabbitmq", "rabbitmq", "the broker of the nodes: rabbitmq or store")
 
 
 def parse(doc: str | None, **sizes: Size) -> argparse.Namespace:

@@ -66,7 +66,7 @@ def measure(bench: Bench, options: argparse.Namespace, report: Report, pids: dic
     statements = Statements(bench.db)
     bench.lift_cap(20_000)
     with bench.node("scheduler") as scheduler, bench.node("worker") as worker:
-        bench.wait("both members", lambda: bench.value("select count(*) from rota.member where state = 'live'") == 2)
+        bench.wait("both nodes", lambda: bench.value("select count(*) from rota.member where state = 'live'") == 2)
         time.sleep(3)
         memory = {"scheduler, idle": memory_mb(scheduler), "worker, idle": memory_mb(worker)}
         each = Round(bench, statements, {**pids, "scheduler": scheduler, "worker": worker})

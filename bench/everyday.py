@@ -1,4 +1,4 @@
-"""Measure everyday work: handlers with an effect, single submits and isolated runs, each in turns with its baseline.
+"""Measure everyday work: handlers with an effect, single submits and isolated runs, each alternating with its baseline.
 
     shape                    what it does                                             baseline
     noop                     a handler that does nothing
@@ -223,7 +223,7 @@ def fleet(bench: Bench, handler: str, worker: str = ROTA, *, quiet: bool = False
     with ExitStack() as nodes:
         pids = [nodes.enter_context(bench.node("scheduler"))]
         pids += [nodes.enter_context(bench.node("worker", program=worker, quiet=quiet)) for _ in range(WORKERS)]
-        bench.wait("all members", lambda: bench.value(LIVE) == 1 + WORKERS)
+        bench.wait("all nodes", lambda: bench.value(LIVE) == 1 + WORKERS)
         yield pids
 
 

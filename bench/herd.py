@@ -115,7 +115,7 @@ def attempt(system: Scheduler, schedules: int, lead: float, seconds: float) -> R
 
 
 def measure(report: common.Report, systems: Sequence[Scheduler], schedules: int, rounds: int, seconds: float) -> None:
-    """Run the systems in turns, and add a row for each round of each."""
+    """Run the systems alternately, and add a row for each round of each."""
     leads: dict[Scheduler, float] = {}
     for _ in range(rounds):
         for system in systems:

@@ -28,7 +28,7 @@ def measure(bench: Bench, options: argparse.Namespace, report: Report, pids: dic
     with ExitStack() as nodes:
         ours = {f"{kind} {n}": nodes.enter_context(bench.node(kind)) for n, kind in enumerate(KINDS, 1)}
         bench.wait(
-            "all members", lambda: bench.value("select count(*) from rota.member where state = 'live'") == len(KINDS)
+            "all nodes", lambda: bench.value("select count(*) from rota.member where state = 'live'") == len(KINDS)
         )
         time.sleep(SETTLE_SECONDS)
         before = {name: usage(pid) for name, pid in {**ours, **pids}.items()}

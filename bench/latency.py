@@ -1,4 +1,6 @@
-"""Measure single jobs on a quiet scheduler and worker, in turns with PgQueuer. All times count from the call of `submit`.
+"""Measure single jobs on a quiet scheduler and worker, alternating with PgQueuer.
+
+All times count from the call of `submit`.
 
     shape        until                                             baseline
     pgqueuer     the start of PgQueuer's handler

@@ -1,7 +1,7 @@
 """Measure how late jobs start at a steady rate, from the planned time to the start, by the store's clock.
 
 The arrivals are planned in advance as a Poisson process, and no arrival waits for another one (open loop). A job's lateness
-counts from its planned time even if the submitter was late, so stalls are fully visible. Three variants run in turns:
+counts from its planned time even if the submitter was late, so stalls are fully visible. Three variants alternate:
 
 - stored: the jobs are submitted in advance for their planned times
 - live: each job is submitted at its planned time and due at once, with its own statement
@@ -170,7 +170,7 @@ def offset_of(bench: Bench) -> float:
 def nodes(bench: Bench, *, wanted: int = 2) -> Iterator[None]:
     """Run a scheduler and a worker, and warm them up with some jobs."""
     with bench.node("scheduler"), bench.node("worker"):
-        bench.wait("members", lambda: bench.value("select count(*) from rota.member where state = 'live'") == wanted)
+        bench.wait("nodes", lambda: bench.value("select count(*) from rota.member where state = 'live'") == wanted)
         bench.submit(100)
         bench.wait_idle()
         yield
@@ -213,7 +213,7 @@ def shares(late: list[float]) -> dict[str, float]:
 
 
 def main() -> None:
-    """Measure the three variants in turns at each rate, with the same arrivals within a round."""
+    """Measure the three variants alternately at each rate, with the same arrivals within a round."""
     options = parse(
         __doc__,
         rates=Size((100, 1_000), (100, 1_000), (50, 200), "arrivals per second"),

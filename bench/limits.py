@@ -175,7 +175,7 @@ def costs_with(tenants: int, singles: int) -> dict[str, float]:
 
 
 def each(report: Report, options: argparse.Namespace) -> None:
-    """Measure few and many tenants in turns."""
+    """Measure few and many tenants alternately."""
     sizes = options.tenants // 30, options.tenants
     rounds = [[costs_with(tenants, options.singles) for tenants in sizes] for _ in range(options.rounds)]
     for way in ("bulk", "single"):
@@ -213,7 +213,7 @@ def fill(bench: Bench, case: str, many: int) -> None:
 
 
 def beside(report: Report, options: argparse.Namespace) -> None:
-    """Measure the cases in turns, each in a new store."""
+    """Measure the cases alternately, each in a new store."""
     rates: dict[str, list[float]] = {case: [] for case in CASES}
     for turn in range(options.rounds):
         for case in CASES[turn % 4 :] + CASES[: turn % 4]:

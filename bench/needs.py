@@ -1,7 +1,7 @@
 """Measure jobs that wait for jobs: a large batch, the steps of a chain, plain jobs next to many waiting batches, and children.
 
 One scheduler and one worker run no-op handlers. Each case has its counterpart with plain jobs in the same round, on a new store.
-A rate counts from the first claim to the last end. The idle load is that of both members and Postgres.
+A rate counts from the first claim to the last end. The idle load is that of both nodes and Postgres.
 
     make bench BENCH="needs --short"
 """
@@ -100,7 +100,7 @@ def chain(options: argparse.Namespace) -> dict[str, float]:
 def beside(options: argparse.Namespace) -> dict[str, float]:
     """Run plain jobs next to waiting batches of one member, and next to as many jobs that are stored for later.
 
-    The difference is smaller than the machine's drift, so both stores stay up, and take short turns.
+    The difference is smaller than the machine's drift, so both stores stay up, and alternate in short rounds.
     """
     benches, pids = dict[str, Bench](), dict[str, list[int]]()
     with ExitStack() as stack:
@@ -150,8 +150,8 @@ def children(options: argparse.Namespace) -> dict[str, float]:
             "batch": lambda: client.submit(live.call(), needs=[call() for _ in range(CHILDREN)]),
             "call_all": lambda: client.submit(calls_all.call(CHILDREN)),
         }
-        turns = [[seconds(submit) for submit in shapes.values()] for _ in range(4)][1:]
-        of_batch, of_call = map(statistics.median, zip(*turns, strict=True))
+        rounds = [[seconds(submit) for submit in shapes.values()] for _ in range(4)][1:]
+        of_batch, of_call = map(statistics.median, zip(*rounds, strict=True))
         pairs = [
             (seconds(lambda: client.submit(call())), client.wait(client.submit(calls_one.call())))
             for _ in range(options.steps)

@@ -1,4 +1,4 @@
-"""Measure the throughput of stored jobs, in turns with the floor (bench/floor) on the same servers.
+"""Measure the throughput of stored jobs, alternating with the floor (bench/floor) on the same servers.
 
 - fired: a scheduler alone claims and publishes the jobs
 - drained: workers alone run jobs that are already published
@@ -135,7 +135,7 @@ def main() -> None:
 
 
 def measure(options: argparse.Namespace) -> None:
-    """Measure the floor and Rota in turns. Each measurement of Rota follows one of the floor."""
+    """Measure the floor and Rota alternately. Each measurement of Rota follows one of the floor."""
     report = Report("pipeline", options)
     figures: dict[tuple[str, int], list[tuple[dict[str, float], dict[str, float]]]] = {}
     for _ in rounds(options, report):

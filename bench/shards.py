@@ -50,7 +50,7 @@ def measure(servers: Sequence[str], jobs: int) -> float:
 
 
 def main() -> None:
-    """Measure one store and two stores in turns."""
+    """Measure one store and two stores alternately."""
     options = parse(
         __doc__, jobs=Size(60_000, 20_000, 2_000, "jobs for each store"), rounds=Size(3, 1, 1, "number of rounds")
     )

@@ -33,7 +33,7 @@ def fleet(runs: int) -> Iterator[Bench]:
         bench.env |= {"ROTA_APP": "streams_app:app", "ROTA_CONCURRENCY": str(runs // WORKERS)}
         for kind in ("scheduler", *["worker"] * WORKERS):
             nodes.enter_context(bench.node(kind))
-        bench.wait("all members", lambda: bench.value(LIVE) == 1 + WORKERS)
+        bench.wait("all nodes", lambda: bench.value(LIVE) == 1 + WORKERS)
         yield bench
 
 

@@ -45,7 +45,7 @@ def main() -> None:
     with open_bench(name="rota_bench_together") as bench, Client.open(bench.store) as client:
         bench.env |= {"ROTA_APP": "together_app:app", "ROTA_CONCURRENCY": str(options.slots)}
         with bench.node("scheduler"), bench.node("worker"):
-            bench.wait("all members", lambda: bench.value(LIVE) == 1 + 1)
+            bench.wait("all nodes", lambda: bench.value(LIVE) == 1 + 1)
             alone = {name: spread((lone(client, name) for _ in range(5)), 1) for name in together_app.app.handlers}
             for _ in rounds(options, report):
                 singles.append(rate(bench, client, "single", options.jobs // 10))

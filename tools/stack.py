@@ -61,7 +61,7 @@ class Stack:
                 nodes[name] = self._spawn(name, command, env)
                 self.file.write_text(json.dumps(nodes), encoding="utf-8")
         if not process.wait_until(lambda: self._ready(env), READY_SECONDS, every=0.5):
-            raise NotReady(f"the members did not start within {READY_SECONDS:.0f} s: see {self._log('*')}")
+            raise NotReady(f"the nodes did not start within {READY_SECONDS:.0f} s: see {self._log('*')}")
 
     def down(self) -> None:
         """Drain and stop the nodes, then stop the servers unless another process uses them."""

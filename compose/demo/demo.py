@@ -261,7 +261,7 @@ def main() -> int:
                 management.delete_vhost(name)
     progress.summary(figures, demo.acks.errors)
     if any(codes.values()):
-        progress.console.print(f"some members failed to drain: {codes} (exit code by process id)")
+        progress.console.print(f"some nodes failed to drain: {codes} (exit code by process id)")
     print(json.dumps(figures))
     return 1 if figures["lost"] or figures["duplicate_effects"] or any(codes.values()) else 0
 

@@ -93,7 +93,7 @@ class Nodes:
         """Start a node. Not allowed after `stop`."""
         with self.lock:
             if self._closed:
-                raise SystemExit("cannot start a member: all members were stopped")
+                raise SystemExit("cannot start a node: all nodes were stopped")
             self._count += 1
             own = dict(env or {})
             with (self.log / f"{kind}-{self._count}.log").open("wb") as log:

@@ -28,7 +28,7 @@ OURS, THEIRS = str(uuid.uuid4()), str(uuid.uuid4())
 
 
 @contextlib.asynccontextmanager
-async def node(url: str, store: str, name: str = "member") -> AsyncIterator[Publisher]:
+async def node(url: str, store: str, name: str = "node") -> AsyncIterator[Publisher]:
     connection = Publisher(url, name)
     await connection.start(store=store)
     try:

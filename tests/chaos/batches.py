@@ -103,7 +103,7 @@ class Batches:
             for name in SCHEDULES.keys() - self._last_ticks.keys():
                 if ticks := self._ticks(name):
                     self._last_ticks[name] = min(max(ticks), min(ticks) + self._seconds)
-                    # Live ticks go first. On a busy machine, slow ones would leave no turn for the others.
+                    # Live ticks go first. On a busy machine, slow ones would leave no time for the others.
                     answered(partial(client.update, name, args={"key": name, "hold": 0.0}))
             self._backfill(client)
         found = self.findings()

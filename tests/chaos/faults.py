@@ -146,7 +146,7 @@ class Faults:
         self._aim(hit, RUNNING, enough=3)
         begun = time.monotonic()
         count = self.world.crew.deploy(env)
-        hit.what = f"deployed a new version to all {count} members in {time.monotonic() - begun:.1f} s"
+        hit.what = f"deployed a new version to all {count} nodes in {time.monotonic() - begun:.1f} s"
 
     def _clock_worker(self, fault: Fault, hit: Hit) -> None:
         self._clock(fault, hit, "worker", RUNNING_ON)
@@ -250,7 +250,7 @@ class Faults:
         with self.world.crew.reserve(way.node, fault.pick) as node:
             self._aim(hit, RUNNING_ON if way.node == "worker" else WAITING_OF, node.pid)
             silenced = self.silences.run(node, way)
-        if not silenced.links:
+        if not silenced.connections:
             hit.runs, hit.at = [], None
         hit.what = f"{silenced.what}: {'overdue' if silenced.missing else 'resumed'} after {silenced.resumed:.1f} s"
 

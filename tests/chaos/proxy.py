@@ -35,15 +35,15 @@ class Connection:
         self.port: int = (client.get_extra_info("peername") or ("", 0))[1]
         """The client's port."""
         self.silent: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        """Done once the link is silent."""
+        """Done once the connection is silent."""
         self.used_at: float | None = None
-        """When the client began to wait on the silent link (monotonic). `None` while the client has not used it."""
+        """When the client began to wait on the silent connection (monotonic). `None` until the client uses it."""
         self.closed_at: float | None = None
-        """When the client's side of the silent link ended (monotonic)."""
+        """When the client's side of the silent connection ended (monotonic)."""
         self._unanswered = False
 
     async def pump(self, source: asyncio.StreamReader, target: asyncio.StreamWriter, flowing: asyncio.Event) -> None:
-        """Forward one direction until it ends or the link is cut."""
+        """Forward one direction until it ends or the connection is cut."""
         while data := await source.read(CHUNK):
             await flowing.wait()
             if self.silent.done():
@@ -102,13 +102,13 @@ class Connection:
 class Proxy:
     """A context manager that listens on a port of 127.0.0.1 and forwards connections to `targets`, other ports there.
 
-    The targets take turns. If one does not accept a connection, the next one gets it.
+    The proxy uses the targets round-robin. If one does not accept a connection, the next one gets it.
     """
 
     def __init__(self, *targets: int) -> None:
         self.port = 0
         self._targets = deque(targets)
-        self._links: list[Connection] = []
+        self._connections: list[Connection] = []
         self._silent: list[Connection] = []
         self._loop = asyncio.new_event_loop()
         self._flowing = asyncio.Event()
@@ -140,18 +140,18 @@ class Proxy:
         counts: list[int] = []
 
         async def order() -> None:
-            links = list(self._links)
-            if pick is not None and links:
-                links = [links[int(pick * len(links))]]
-            for link in links:
-                link.left = after
-            counts.append(len(links))
+            connections = list(self._connections)
+            if pick is not None and connections:
+                connections = [connections[int(pick * len(connections))]]
+            for connection in connections:
+                connection.left = after
+            counts.append(len(connections))
             with suppress(TimeoutError):
                 async with asyncio.timeout(seconds):
-                    while any(link in self._links for link in links):  # noqa: ASYNC110 - bytes decide
+                    while any(connection in self._connections for connection in connections):  # noqa: ASYNC110 - bytes decide
                         await asyncio.sleep(0.02)
-            for link in links:
-                link.cut()
+            for connection in connections:
+                connection.cut()
             done.set()
 
         asyncio.run_coroutine_threadsafe(order(), self._loop)
@@ -166,24 +166,24 @@ class Proxy:
         """
 
         async def order() -> list[Connection]:
-            links = [
-                link
-                for link in self._links
-                if link.port in ports and not (link.silent.done() or link.client.is_closing())
+            connections = [
+                connection
+                for connection in self._connections
+                if connection.port in ports and not (connection.silent.done() or connection.client.is_closing())
             ]
-            if pick is not None and links:
-                links = [links[int(pick * len(links))]]
-            for link in links:
-                link.silence(close_server=close_server)
-            self._silent += links
-            return links
+            if pick is not None and connections:
+                connections = [connections[int(pick * len(connections))]]
+            for connection in connections:
+                connection.silence(close_server=close_server)
+            self._silent += connections
+            return connections
 
         return asyncio.run_coroutine_threadsafe(order(), self._loop).result(BIND_SECONDS)
 
-    def reset(self, links: list[Connection]) -> None:
+    def reset(self, connections: list[Connection]) -> None:
         """End the silence of connections by resetting both sides."""
-        for link in links:
-            self._loop.call_soon_threadsafe(link.reset)
+        for connection in connections:
+            self._loop.call_soon_threadsafe(connection.reset)
 
     @contextmanager
     def held(self) -> Iterator[None]:
@@ -200,8 +200,8 @@ class Proxy:
         self._ready.set()
         await self._stop.wait()
         server.close()
-        for link in (*self._links, *self._silent):
-            link.reset()
+        for connection in (*self._connections, *self._silent):
+            connection.reset()
         await asyncio.sleep(0.1)  # let the pumps end
 
     async def _carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -211,22 +211,24 @@ class Proxy:
             writer.close()
             return
         there, back = streams
-        link = Connection(writer, back)
-        self._links.append(link)
+        connection = Connection(writer, back)
+        self._connections.append(connection)
         try:
-            pumps = [asyncio.ensure_future(link.pump(*way, self._flowing)) for way in ((reader, back), (there, writer))]
-            await asyncio.wait([*pumps, link.silent], return_when=asyncio.FIRST_COMPLETED)
+            pumps = [
+                asyncio.ensure_future(connection.pump(*way, self._flowing)) for way in ((reader, back), (there, writer))
+            ]
+            await asyncio.wait([*pumps, connection.silent], return_when=asyncio.FIRST_COMPLETED)
             await self._flowing.wait()
             for pump in pumps:
                 pump.cancel()
             await asyncio.gather(*pumps, return_exceptions=True)
         finally:
-            self._links.remove(link)
-            if not link.silent.done():
+            self._connections.remove(connection)
+            if not connection.silent.done():
                 for each in (writer, back):
                     each.close()
-        if link.silent.done():
-            await link.swallow(reader, there)
+        if connection.silent.done():
+            await connection.swallow(reader, there)
 
     async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter] | None:
         for _ in range(len(self._targets)):

@@ -174,7 +174,7 @@ class Run:
                 for thread in self.threads:
                     thread.join(NOTICE)
                 self.client.close()
-        self.progress.log("draining the members")
+        self.progress.log("draining the nodes")
         self.world.crew.finish()
         return self._figures()
 
@@ -460,7 +460,7 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--rabbitmq4", action="store_true", help="use RabbitMQ 4 as the single broker")
     parser.add_argument("--postgres-alone", action="store_true", help="use the broker in the store, and no RabbitMQ")
     parser.add_argument("--pooler", action="store_true", help="put a PgBouncer in front of the single Postgres")
-    parser.add_argument("--keep-logs", action="store_true", help="keep the members' logs even if nothing failed")
+    parser.add_argument("--keep-logs", action="store_true", help="keep the nodes' logs even if nothing failed")
     options = parser.parse_args()
     if options.seconds < SHORTEST:
         parser.error(f"--seconds {options.seconds:g} is too short for all kinds of faults: use at least {SHORTEST}")

@@ -77,7 +77,7 @@ class Silenced:
 
     what: str
     proxy: Proxy
-    links: list[Connection]
+    connections: list[Connection]
     resumed: float = 0.0
     """Seconds from the fault until work had resumed, or until the run stopped waiting."""
     missing: str = ""
@@ -86,13 +86,13 @@ class Silenced:
     @property
     def waiting(self) -> bool:
         """Whether the node uses a silent connection that it has not closed."""
-        return any(link.used_at is not None and link.closed_at is None for link in self.links)
+        return any(connection.used_at is not None and connection.closed_at is None for connection in self.connections)
 
     @property
     def longest_wait(self) -> float:
         """The longest time in seconds from the first use of a silent connection to its close, or until now."""
         now = time.monotonic()
-        return max(((link.closed_at or now) - link.used_at for link in self.links if link.used_at), default=0.0)
+        return max(((each.closed_at or now) - each.used_at for each in self.connections if each.used_at), default=0.0)
 
 
 class Silences:
@@ -108,17 +108,17 @@ class Silences:
         store = way.store or self._world.alone
         proxy = self._world.store_proxy if store else self._world.broker_proxy
         self._world.reaches(lambda: ports_of(node.pid, proxy.port), CONNECT)
-        links = proxy.silence(ports_of(node.pid, proxy.port), way.pick, close_server=way.close_server)
+        connections = proxy.silence(ports_of(node.pid, proxy.port), way.pick, close_server=way.close_server)
         began = time.monotonic()
         if not store:
-            for link in links:
-                link.used_at = began  # AMQP has heartbeats, so no connection is idle
+            for connection in connections:
+                connection.used_at = began  # AMQP has heartbeats, so no connection is idle
         what = (
-            f"silenced {len(links)} connections of {node.kind} {node.pid} to {'Postgres' if store else 'the broker'}, "
+            f"silenced {len(connections)} connections of {node.kind} {node.pid} to {'Postgres' if store else 'the broker'}, "
             f"with the server's side {'closed' if way.close_server else 'open'}"
         )
-        silenced = Silenced(what, proxy, links)
-        if links:
+        silenced = Silenced(what, proxy, connections)
+        if connections:
             self._await_work(node, silenced, began + RESUME)
             silenced.resumed = time.monotonic() - began
             self.done.append(silenced)
@@ -137,9 +137,9 @@ class Silences:
         while not self._world.stopping.wait(0.1):
             if silenced.waiting:
                 runs.update(rows(IN_FLIGHT, SHORT))
-                reason = "the member has not closed a connection that it uses"
+                reason = "the node has not closed a connection that it uses"
             elif node.process.poll() is None and not rows(BEATEN, node.pid, at)[0][0]:
-                reason = "the member has stored no heartbeat"
+                reason = "the node has stored no heartbeat"
             else:
                 ((live,),) = rows(LIVE, [job for job, _ in runs], [tick for _, tick in runs])
                 new = PROBES - rows(EFFECTS, keys)[0][0]
@@ -160,11 +160,11 @@ class Silences:
         while not self._world.stopping.wait(0.2):
             for silenced in list(self.done):
                 if not silenced.missing and silenced.longest_wait > RESUME:
-                    self._give_up(silenced, "the member has not closed a connection that it began to use later")
+                    self._give_up(silenced, "the node has not closed a connection that it began to use later")
 
     def _give_up(self, silenced: Silenced, reason: str) -> None:
         silenced.missing = reason
-        silenced.proxy.reset(silenced.links)
+        silenced.proxy.reset(silenced.connections)
 
     def settled(self) -> bool:
         """Whether no node waits on a silent connection, except for those that have already failed the run."""
@@ -176,10 +176,10 @@ class Silences:
 
     def figures(self) -> dict[str, Any]:
         """Return the number of silent connections and of overdue silences, and the longest times."""
-        links = [link for each in self.done for link in each.links]
+        connections = [connection for each in self.done for connection in each.connections]
         return {
-            "silent_connections": len(links),
-            "silent_used": sum(link.used_at is not None for link in links),
+            "silent_connections": len(connections),
+            "silent_used": sum(connection.used_at is not None for connection in connections),
             "silent_close_max_s": round(max((each.longest_wait for each in self.done), default=0.0), 1),
             "silence_resume_max_s": round(max((each.resumed for each in self.done), default=0.0), 1),
             "silences_overdue": len(self.problems()),

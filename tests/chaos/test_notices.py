@@ -80,7 +80,7 @@ def test_each_job_is_reported_and_never_wrongly(store_url, broker_url, make_user
                 nodes[fault].append(fleet.start(fault))
             else:
                 fleet.until(
-                    "the members",
+                    "the nodes",
                     lambda: all(" joined" in fleet.log_of(each) for pair in nodes.values() for each in pair),
                 )
                 (store if fault == "store" else broker).cut(chance.randrange(20_000), None, 1.0)

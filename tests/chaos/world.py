@@ -130,9 +130,9 @@ class World:
         prepare(own_url)
         with psycopg.connect(own_url) as connection:
             connection.execute(";".join([*TABLES, TABLE, *order_app.TABLES, *family_app.TABLES]))
-        self.progress.log("starting the members")
+        self.progress.log("starting the nodes")
         if not self.crew.start_all(self._clocks()) or not self.reaches(self._working, START):
-            raise NotReady(f"the members did not start within {START:.0f} s: see {self.kept_logs}")
+            raise NotReady(f"the nodes did not start within {START:.0f} s: see {self.kept_logs}")
 
     def _start_rabbitmq(self, stack: ExitStack) -> str:
         """Start the broker, and return the nodes' URL."""

@@ -69,7 +69,7 @@ def test_brk_01_brk_06_brk_16_jobs_accepted_while_connections_break_run_once(nod
         fleet.start("scheduler")
         fleet.start("worker")
         fleet.until_working()
-        fleet.until("both members to be ready", lambda: fleet.value(f"{READY}") == 2)
+        fleet.until("both nodes to be ready", lambda: fleet.value(f"{READY}") == 2)
         service = Service(node_url)
         service.start()
         with Client.open(fleet.store) as client, contextlib.ExitStack() as stack:
@@ -168,7 +168,7 @@ def test_brk_09_a_worker_whose_broker_falls_silent_reports_it_and_reconnects(sto
         fleet.env["ROTA_BROKER"] = relay.url
         worker = fleet.start("worker")
         fleet.until_working()
-        fleet.until("both members to be ready", lambda: fleet.value(READY) == 2)
+        fleet.until("both nodes to be ready", lambda: fleet.value(READY) == 2)
         before = len(fleet.log_of(worker))  # a machine that pauses for seconds lets heartbeats fail, too
         relay.hold()
         fleet.until("the worker to report it", lambda: fleet.value(WORKERS, "broker"))

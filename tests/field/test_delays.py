@@ -71,7 +71,7 @@ def test_dly_03_runs_whose_messages_the_ladder_cannot_deliver_are_reported_and_s
     fleet.until_connected()
     with Client.open(fleet.store) as client:
         client.submit(effect.call(key="first"))
-        fleet.until("both members to have declared the queue", lambda: fleet.effects("first"))
+        fleet.until("both nodes to have declared the queue", lambda: fleet.effects("first"))
         with channel(fleet.env["ROTA_BROKER"]) as admin:
             admin.queue_unbind(QUEUE, DELAY_DUE, DUE_KEY)
         client.submit_many([flaky_effect.call(key=f"k{n}", times=1) for n in range(100)])

@@ -150,7 +150,7 @@ def test_lse_12_a_zombie_that_wakes_up_cannot_commit_end_or_retry_a_run(field):
         field.open(f"{way}-1")
     for node in (zombie, idle):
         node.send_signal(signal.SIGCONT)
-        field.until("the member to join under a new id", lambda: field.value(LIVE, node.pid))  # noqa: B023 - called at once
+        field.until("the node to join under a new id", lambda: field.value(LIVE, node.pid))  # noqa: B023 - called at once
     refused = "was taken from attempt 1"
     field.until("the zombie's commit to be refused", lambda: refused in field.log_of(zombie))
     counted = ("heartbeat", "transaction", "finish", "retry")
@@ -168,7 +168,7 @@ def test_lse_12_a_zombie_that_wakes_up_cannot_commit_end_or_retry_a_run(field):
 
 
 def test_lse_03_recovery_is_taken_over_when_its_scheduler_dies_in_the_middle(cluster, store_url):
-    """Without `skip locked` in TURN (sched/store/postgres/upkeep/sweep.py), the other schedulers wait for its lock."""
+    """Without `skip locked` in TAKE_DUTY (sched/store/postgres/upkeep/sweep.py), other schedulers wait for its lock."""
     scheduler, worker, _, begun = cluster.started()
     cluster.testbed.silence(worker)
     with closing(psycopg.connect(store_url)) as holder:

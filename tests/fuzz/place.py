@@ -49,7 +49,7 @@ class Target:
             self.nodes.start(kind)
         ready = "select exists(select from rota.handler) and exists(select from rota.member where kind = 'scheduler' and state = 'live')"
         if not wait_until(lambda: self.value(ready) and self._connected(), START):
-            raise NotReady(f"the members did not start within {START:.0f} s: see {self.logs}")
+            raise NotReady(f"the nodes did not start within {START:.0f} s: see {self.logs}")
 
     def _connected(self) -> bool:
         """Whether both connections of each node are up. Before that, the exchange for commands may be missing."""

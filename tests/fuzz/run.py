@@ -130,7 +130,7 @@ class Run:
                 end = time.monotonic() + 1
                 self.place.purge_parked()
                 for pid in self.place.silent():
-                    self.faults[f"member {pid} has stopped its heartbeat"] += 1
+                    self.faults[f"node {pid} has stopped its heartbeat"] += 1
             time.sleep(self.options.pause)
 
     def _fault(self, door: str, target: str, kind: str, fault: str) -> None:
@@ -141,9 +141,9 @@ class Run:
         growth = {pid: round(after[pid] - size, 1) for pid, size in before.items() if pid in after}
         for pid in before:
             if pid not in after:
-                self.faults[f"member {pid} exited"] += 1
+                self.faults[f"node {pid} exited"] += 1
             elif growth[pid] > GROWTH:
-                self.faults[f"member {pid} grew by {growth[pid]} MB"] += 1
+                self.faults[f"node {pid} grew by {growth[pid]} MB"] += 1
         for log, line in self.place.log_lines():
             if any(secret in line for secret in self.secrets):
                 self.faults[f"{log} shows a secret"] += 1

@@ -1,7 +1,7 @@
 """Handlers with errors, timeouts, races and children, drawn from a seed. The same code runs in Rota, and once as plain Python.
 
-A failing or hanging function *heals* once the handler has acted on its failure. So if Rota calls it again after that,
-the handler takes another path. Each step writes a row that depends on the whole path before it.
+A failing or hanging function starts to succeed once the handler has acted on its failure. So if Rota calls it again
+after that, the handler takes another path. Each step writes a row that depends on the whole path before it.
 """
 
 from __future__ import annotations

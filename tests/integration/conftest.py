@@ -95,7 +95,7 @@ class Fleet:
         """Waits until a node that sends no heartbeats has been declared dead."""
         mine = "select count(*) from rota.member where pid = %s and state = 'live'"
         self.until(
-            "the member to be declared dead", lambda: not (self._backdate([node.pid]) or self.value(mine, node.pid))
+            "the node to be declared dead", lambda: not (self._backdate([node.pid]) or self.value(mine, node.pid))
         )
 
     def _backdate(self, pids: list[int]) -> None:

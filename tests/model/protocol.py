@@ -531,7 +531,7 @@ class _Successors:
                         self.claimed(after, x.tick, x.dispatch, p.id),
                     )
                 else:
-                    self.emit(f"{name}'s claim finds its member dead", become(s, sent=drop(p.sent, x)))
+                    self.emit(f"{name}'s claim finds its node dead", become(s, sent=drop(p.sent, x)))
         if p.mode == "p":
             self.emit(f"{name} resumes", become(s, mode="u"))
             if alive:

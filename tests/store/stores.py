@@ -53,7 +53,7 @@ class UserStore:
 
 
 @pytest.fixture(scope="module")
-def sql_beds(request, tmp_path_factory):
+def sql_testbeds(request, tmp_path_factory):
     """Returns the URL and the testbed of an SQL store. The tests of a module share them, and so their compiled statements."""
 
     @cache
@@ -68,11 +68,11 @@ def sql_beds(request, tmp_path_factory):
 
 
 @pytest.fixture
-def place(request, sql_beds):
+def place(request, sql_testbeds):
     if request.param == "postgres":
         yield UserStore(request.getfixturevalue("cluster"), request.getfixturevalue("store_url"))
         return
-    url, testbed = sql_beds(request.param)
+    url, testbed = sql_testbeds(request.param)
     testbed.empty()
     with closing(Cluster(testbed)) as cluster:
         yield UserStore(cluster, url)

@@ -10,4 +10,4 @@ class Missing(ServerError):  # noqa: N818 - the message says the rest
 
 
 class NotReady(ServerError):  # noqa: N818 - the message says the rest
-    """A server or member failed to start."""
+    """A server or node failed to start."""

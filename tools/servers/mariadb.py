@@ -90,9 +90,9 @@ class MariaDB(Instance):
     def _answers(self) -> bool:
         with (
             contextlib.suppress(OSError),
-            socket.create_connection(("127.0.0.1", self.port("mariadb")), timeout=2) as link,
+            socket.create_connection(("127.0.0.1", self.port("mariadb")), timeout=2) as connection,
         ):
-            return bool(link.recv(1))
+            return bool(connection.recv(1))
         return False
 
 

@@ -176,6 +176,6 @@ def tree(pid: int) -> list[int]:
 
 def signal_tree(pid: int, number: signal.Signals) -> None:
     """Send a signal to the process and all its descendants."""
-    for member in tree(pid):
+    for each in tree(pid):
         with contextlib.suppress(ProcessLookupError):
-            os.kill(member, number)
+            os.kill(each, number)

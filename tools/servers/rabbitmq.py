@@ -249,7 +249,7 @@ class RabbitMQInMemory(RabbitMQForTests):
 
 def _speaks_amqp(port: int) -> bool:
     """Whether the port answers AMQP's protocol header with a method frame. An open port alone is not enough."""
-    with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=2) as link:
-        link.sendall(b"AMQP\x00\x00\x09\x01")
-        return link.recv(1) == b"\x01"
+    with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=2) as connection:
+        connection.sendall(b"AMQP\x00\x00\x09\x01")
+        return connection.recv(1) == b"\x01"
     return False

@@ -564,7 +564,7 @@ async def test_a_second_close_does_not_interrupt_the_first(broker_url):
 
     session._connection.close = watched
     first = asyncio.create_task(session.close())
-    while not steps:  # noqa: ASYNC110 - one turn of the loop at a time
+    while not steps:  # noqa: ASYNC110 - one iteration of the loop at a time
         await asyncio.sleep(0)
     await asyncio.gather(first, session.close())
     assert steps.count("began") == 1

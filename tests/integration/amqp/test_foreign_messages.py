@@ -82,7 +82,7 @@ def test_an_odd_row_affects_no_other_row(store_url, broker_url, tmp_path):
             return [name for job_id, (name, end) in wanted.items() if (job_id, end) not in found]
 
         fleet.until("each row to reach its state", lambda: not unsettled())
-        assert fleet.value("select count(*) from rota.member") == 2, "a member lost its membership"
+        assert fleet.value("select count(*) from rota.member") == 2, "a node had to join again"
         for table in ("dead", "history"):
             for columns in odd_rows.PAST.values():
                 write(fleet, table, columns)

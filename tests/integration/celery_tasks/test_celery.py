@@ -257,7 +257,7 @@ def test_a_warm_shutdown_stores_the_end_of_a_task_that_its_process_has_not_ackno
     try:
         task = shop.pid.delay()
         fleet.until("the task to arrive", lambda: [task.id] in project.notes("received"))
-        for _ in range(2):  # each answer takes a turn of the worker's loop, which writes the task to the pool
+        for _ in range(2):  # each answer takes an iteration of the worker's loop, which writes the task to the pool
             assert project.celery.control.ping(timeout=BOUND, limit=1)
         worker.send_signal(signal.SIGTERM)
         fleet.until("the end of the consumer", lambda: project.notes("bootstep_stopped"))

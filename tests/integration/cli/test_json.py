@@ -156,7 +156,7 @@ def test_the_output_of_handlers_goes_to_stderr(env, tmp_path, command):
     out, err = tmp_path / "out", tmp_path / "err"
     with out.open("ab") as one, err.open("ab") as two, Client.open(env["ROTA_STORE"]) as client:
         lines = [[command, "noisy:app"], *[["scheduler"]] * (command == "worker")]
-        members = [forks.start([forks.ROTA, *line, "--json"], env, one, two, cwd=tmp_path) for line in lines]
+        nodes = [forks.start([forks.ROTA, *line, "--json"], env, one, two, cwd=tmp_path) for line in lines]
         try:
             for handler in ("plain", "isolated"):
                 client.wait(client.submit(Call(handler, {}, "shop")), BOUND)
@@ -172,9 +172,9 @@ def test_the_output_of_handlers_goes_to_stderr(env, tmp_path, command):
                     "a run after the restart",
                 )
         finally:
-            for each in members:
+            for each in nodes:
                 each.send_signal(signal.SIGINT)
-            assert [each.wait(BOUND) for each in members] == [0] * len(members)
+            assert [each.wait(BOUND) for each in nodes] == [0] * len(nodes)
     assert {each["outcome"] for each in objects(out.read_text())} == ({"succeeded"} if command == "dev" else set())
     for where in ("in a handler", "in a process"):
         assert all(f"{how} {where}" in err.read_text() for how in ("printed", "written", "echoed"))

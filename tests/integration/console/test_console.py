@@ -76,9 +76,11 @@ class Console:
     def send(self, path: str, form: dict[str, str] | None = None, **headers: str) -> tuple[int, str]:
         """Sends a request without a browser. With a form, it is a POST request."""
         names = {name.replace("_", "-"): value for name, value in headers.items()}
-        with closing(HTTPConnection("127.0.0.1", self.port, timeout=60)) as link:
-            link.request("GET" if form is None else "POST", path, None if form is None else urlencode(form), names)
-            with link.getresponse() as answer:
+        with closing(HTTPConnection("127.0.0.1", self.port, timeout=60)) as connection:
+            connection.request(
+                "GET" if form is None else "POST", path, None if form is None else urlencode(form), names
+            )
+            with connection.getresponse() as answer:
                 self.headers = answer.headers
                 return answer.status, answer.read().decode()
 

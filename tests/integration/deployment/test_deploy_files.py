@@ -42,7 +42,7 @@ def test_nodes_are_live_but_not_ready_while_postgres_is_away(make_postgres, brok
         def answers(path):
             return [read(f"{each}/{path}")[0] for each in health]
 
-        fleet.until("the members", lambda: all(not process.port_is_free(port) for port in ports))
+        fleet.until("the nodes", lambda: all(not process.port_is_free(port) for port in ports))
         fleet.until("readiness", lambda: answers("ready") == [200] * 3)
         server.stop()
         fleet.until("them to notice the outage", lambda: answers("ready") == [503] * 3)

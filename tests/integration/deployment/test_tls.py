@@ -124,7 +124,7 @@ def test_all_connections_of_nodes_work_with_tls_and_others_are_refused(servers, 
             )
         }
         assert names >= {f"rota {each}" for each in ("scheduler", "listen", "heartbeat", "worker", "handlers")}
-        fleet.until("two connections of each member to RabbitMQ", lambda: servers.connections() == ["true"] * 4)
+        fleet.until("two connections of each node to RabbitMQ", lambda: servers.connections() == ["true"] * 4)
 
         by_address = servers.broker.replace("localhost", "127.0.0.1")
         for url in (

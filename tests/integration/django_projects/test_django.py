@@ -1,4 +1,4 @@
-"""`rota.contrib.django` in a real Django project, whose members `manage.py` starts."""
+"""`rota.contrib.django` in a real Django project, whose nodes `manage.py` starts."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MANAGE = [sys.executable, str(HERE / "django_shop" / "manage.py")]
 
 
 class DjangoFleet(Fleet):
-    """Members and commands that `manage.py` starts, with the setting ROTA of the project."""
+    """Nodes and commands that `manage.py` starts, with the setting ROTA of the project."""
 
     program, launcher = (*MANAGE, "rota"), forks.with_django
 

@@ -24,7 +24,7 @@ def until_agreed(fleet, nodes, but=None):
         ids = fleet.value(IDS) or []
         return len(ids) == nodes and len(set(ids)) == 1 and ids[0] != but and ids[0]
 
-    return fleet.until("the members to agree", agreed)
+    return fleet.until("the nodes to agree", agreed)
 
 
 @pytest.mark.tier("long")

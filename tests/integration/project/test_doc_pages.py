@@ -2,7 +2,7 @@
 
 A page has an empty folder, an empty store and an empty vhost. Its Python blocks share a namespace. A block that begins with a
 file name (`# billing.py`) is saved as that file. `rota dev`, and processes that a shell block starts with `&`, run until the page
-ends. Pages have the documented rights of the owner in Postgres, and of the members in RabbitMQ.
+ends. Pages have the documented rights of the owner in Postgres, and of the nodes in RabbitMQ.
 
     <!-- test: until COMMAND -->    runs the command again and again, until it succeeds, before the next block
     <!-- test: skip REASON -->      only checks the next block with `bash -n` or mypy. Name the test that runs the block

@@ -1,4 +1,4 @@
-"""The app of the stores in `dumps/`. Every release can run it: `dumped_app.py` fills the store of its running members."""
+"""The app of the stores in `dumps/`. Every release can run it: `dumped_app.py` fills the store of its running nodes."""
 
 import os
 import time

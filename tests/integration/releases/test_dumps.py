@@ -73,7 +73,7 @@ def test_the_store_of_a_release_gets_the_functions_and_triggers_of_a_new_one(res
     indirect=True,
 )
 def test_the_store_of_a_release_migrates_and_its_jobs_run(restored, broker_url, tmp_path, request):
-    release, log = request.node.callspec.params["restored"][:5], tmp_path / "members.log"
+    release, log = request.node.callspec.params["restored"][:5], tmp_path / "nodes.log"
     env = os.environ | {"ROTA_STORE": restored, "ROTA_BROKER": broker_url, "PYTHONPATH": str(HERE), "UPGRADED": "1"}
     env |= {"ROTA_LEASE": "60", "ROTA_BEAT": "1", "ROTA_RECONCILE_AFTER": "2", "ROTA_HISTORY_KEEP": "36500d"}
     with Client.open(restored) as client, ExitStack() as stack:

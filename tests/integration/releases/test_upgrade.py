@@ -130,7 +130,7 @@ def until_busy(fleet, *workers, runs=6):
 def start(fleet, kinds=("scheduler", "worker")):
     """Starts a node of each kind, and waits until they have joined."""
     nodes = [fleet.start(kind) for kind in kinds]
-    fleet.until("the members", lambda: fleet.value("select count(*) from rota.member") >= len(fleet.nodes))
+    fleet.until("the nodes", lambda: fleet.value("select count(*) from rota.member") >= len(fleet.nodes))
     return nodes
 
 

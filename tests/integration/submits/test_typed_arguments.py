@@ -17,7 +17,7 @@ from tests.integration.conftest import fleet_on
 from tests.typecheck import mypy
 
 HERE = Path(__file__).parent
-sys.path.insert(0, str(HERE))  # for typed_app, here and in the members
+sys.path.insert(0, str(HERE))  # for typed_app, here and in the nodes
 
 import typed_app  # noqa: E402 - needs the path above
 from typed_app import HANDLERS, ID, VALUES, remind  # noqa: E402

@@ -1,4 +1,4 @@
-"""The queues of a worker take turns, and a worker without a free slot withholds no work from the others."""
+"""A worker serves its queues round-robin, and a worker without a free slot withholds no work from the others."""
 
 from __future__ import annotations
 

@@ -9,7 +9,7 @@ from rota import App, Context
 from rota.workers.inbox import messages
 
 app = App("bulk", weights={"urgent": 2})
-messages.AWAIT_SECONDS = 3600.0  # a broker that is slow under load must not cost a queue its turns
+messages.AWAIT_SECONDS = 3600.0  # a broker that is slow under load must not cost a queue its picks
 
 
 def note(queue: str) -> None:

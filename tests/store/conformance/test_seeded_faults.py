@@ -51,14 +51,14 @@ class HostClock(SqlStore):
     def submit(self, jobs, **options):
         txn = super().submit(jobs, **options)
 
-        def steps():
+        def queries():
             adjust, self.adjust = self.adjust, lambda now: now
             try:
                 return (yield from txn.queries())
             finally:
                 self.adjust = adjust
 
-        return replace(txn, queries=steps)
+        return replace(txn, queries=queries)
 
 
 class DeadNodesWork(SqlStore):

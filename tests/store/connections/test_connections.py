@@ -141,12 +141,12 @@ def test_a_request_whose_commit_may_have_arrived_is_not_sent_again(url):
         client.submit(send.call())
         txn, tries = replace(submit(client.store), single=False), []
 
-        def steps():
+        def queries():
             tries.append((yield from txn.queries()))
             relay.cut()
 
         with pytest.raises(Unreachable) as raised:
-            client.run(replace(txn, queries=steps))
+            client.run(replace(txn, queries=queries))
     assert (len(tries), raised.value.unknown) == (1, True)
 
 
@@ -181,9 +181,8 @@ def test_a_client_keeps_its_timeout_if_a_job_is_locked(url, opened):
 
 
 def test_a_request_that_waits_for_other_threads_keeps_its_timeout(monkeypatch):
-    monkeypatch.setattr(
-        "rota.sched.store.shared_connections.SHARE_SECONDS", BOUND
-    )  # or a late request opens a second connection
+    # Or a late request opens a second connection.
+    monkeypatch.setattr("rota.sched.store.shared_connections.SHARE_SECONDS", BOUND)
     deadlines, entered, leave = [], threading.Event(), threading.Event()
 
     class Slow:

@@ -131,13 +131,13 @@ def test_a_connection_that_is_left_keeps_no_lock(mariadb_server):
         store.migrate()
         connection.run(execute(sa.text("set session transaction read only")))
 
-        def steps():
+        def queries():
             yield Query("select count(*) from rota_job")
             yield Query("delete from rota_job")
 
         gc.disable()  # it would close the connection at some time
         try:
-            connection.run(Transaction("write", steps, use_indexes=True))
+            connection.run(Transaction("write", queries, use_indexes=True))
             connection.run(execute(sa.text("set session lock_wait_timeout = 10")))
             connection.run(execute(sa.text("alter table rota_job comment 'free'")))
         finally:

@@ -47,14 +47,14 @@ def test_postgres_finds_limits_by_their_names(cluster, monkeypatch):
     read, run = {}, cluster.run
 
     def counted(txn):
-        def steps():
+        def queries():
             ((before,),) = yield Query(READ)
             result = yield from txn.queries()
             ((after,),) = yield Query(READ)
             read[txn.name] = max(read.get(txn.name, 0), after - before)
             return result
 
-        return run(Transaction(txn.name, steps, txn.use_indexes))
+        return run(Transaction(txn.name, queries, txn.use_indexes))
 
     monkeypatch.setattr(cluster, "run", counted)
     _plain_jobs(cluster)

@@ -25,9 +25,9 @@ where relnamespace = 'rota'::regnamespace and (relname like 'run%%' or relname l
 def _rows_of_a_look(store):
     now = yield from store.lock_limits()
     ((before,),) = yield Query(READ, [])
-    turns = yield from look(store, Bookmarks(), {"mail"}, now, 500)
+    admission = yield from look(store, Bookmarks(), {"mail"}, now, 500)
     ((after,),) = yield Query(READ, [])
-    assert turns.take
+    assert admission.take
     return after - before
 
 

@@ -162,8 +162,8 @@ def test_an_update_keeps_the_other_arguments_or_says_which_it_drops(way):
         assert way.client.update(job, args={"days": 1}).dropped == ("customer",)
 
 
-def report(gate, member, figures):
-    gate.cluster.run(gate.cluster.store.beat(member, figures))
+def report(gate, node, figures):
+    gate.cluster.run(gate.cluster.store.beat(node, figures))
     gate.cluster.testbed.pass_time(5)
 
 

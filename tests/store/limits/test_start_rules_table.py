@@ -24,7 +24,7 @@ ENDS = {"retry": "retry", "snooze": "snooze", "retry now": "retry", "hand-back":
 
 
 class Cell:
-    """A daily schedule with one dead run, the *rival*, and a run that is about to come to its start by one way."""
+    """A daily schedule with one dead run (`rival`), and a run that is about to come to its start by one way."""
 
     def __init__(self, cluster, client, way, rule, *, once=False):
         self.cluster, self.client, self.way, self.rule = cluster, client, way, rule

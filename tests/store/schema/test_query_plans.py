@@ -58,11 +58,11 @@ class Plan:
 
     def __init__(self, cluster: Any, txn: Transaction[Any], sql: str | None = None) -> None:
         assert txn.use_indexes, f"{txn.name} is a hot statement"
-        connection, steps = cluster.connection.driver_connection(), txn.queries()
+        connection, queries = cluster.connection.driver_connection(), txn.queries()
         connection.execute(Session(connection).begin(txn), prepare=False)
-        query = next(steps)
+        query = next(queries)
         while sql not in {None, query.sql}:
-            query = steps.send(connection.execute(query.sql, query.params).fetchall())
+            query = queries.send(connection.execute(query.sql, query.params).fetchall())
         explained = connection.execute(f"explain (analyze, buffers, format json) {query.sql}", query.params)
         (self.root,) = (each["Plan"] for each in explained.fetchone()[0])
         connection.execute("rollback", prepare=False)

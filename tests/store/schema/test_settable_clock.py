@@ -70,7 +70,9 @@ async def test_a_node_logs_a_jump_of_the_stores_clock(clock, caplog):
 
 
 def test_the_status_counts_runs_that_began_after_the_clock_was_set_back(clock):
-    """Without `turn.low <=` in TURN (sched/store/postgres/upkeep/sweep.py) it misses them until the clock has caught up."""
+    """Without `duty_row.low <=` in TAKE_DUTY (sched/store/postgres/upkeep/sweep.py) it misses them until the
+    clock has caught up.
+    """
     with closing(PostgresTestbed(clock.url)) as testbed, closing(Cluster(testbed)) as cluster:
         scheduler, worker = cluster.join(), cluster.join("worker")
         for running in (1, 2):

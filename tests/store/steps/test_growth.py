@@ -84,7 +84,7 @@ def requests(shop, monkeypatch):
     names, arun = [], shop.pools.arun
 
     def counted(txn):
-        def steps():
+        def queries():
             work, rows = txn.queries(), None
             try:
                 while True:
@@ -93,7 +93,7 @@ def requests(shop, monkeypatch):
             except StopIteration as done:
                 return done.value
 
-        return arun(txn.with_queries(steps))
+        return arun(txn.with_queries(queries))
 
     monkeypatch.setattr(shop.pools, "arun", counted)
     return names

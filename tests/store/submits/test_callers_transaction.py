@@ -381,13 +381,13 @@ def test_submits_with_the_same_keys_in_opposite_orders_do_not_deadlock(place, cl
     both, real = threading.Barrier(2), place.store.submit
 
     def pausing(jobs, **how):
-        def steps():
+        def queries():
             answers = yield from real(jobs, **how).queries()
             with suppress(threading.BrokenBarrierError):
                 both.wait(0.5)
             return answers
 
-        return real(jobs, **how).with_queries(steps)
+        return real(jobs, **how).with_queries(queries)
 
     def submit(order):
         with engine_of(place.url, isolation_level="READ COMMITTED").begin() as connection:

@@ -140,10 +140,10 @@ def test_a_connection_that_returns_json_as_text_gets_it_in_order(shop):
     settle(shop)
     with psycopg.connect(shop.place.url) as connection:
         connection.adapters.register_loader("jsonb", TextLoader)  # as Django does
-        steps = shop.client.store.find("history", Filter(job=job.id)).queries()
+        queries = shop.client.store.find("history", Filter(job=job.id)).queries()
         with pytest.raises(StopIteration) as end:  # noqa: PT012 - it drives the steps
             rows = None
-            while query := steps.send(rows):
+            while query := queries.send(rows):
                 rows = connection.execute(query.sql, query.params).fetchall()
     (row,) = end.value.value.rows
     assert (row["args"], row["result"]) == (json.dumps({"row": ROW}), json.dumps(ROW))

@@ -167,7 +167,7 @@ KINDS = st.recursive(st.sampled_from(list(SIMPLE.items())), containers, max_leav
 def anatomy(value):
     """All classes and contents of a value. Only the class of a time zone is left out."""
     if isinstance(value, dict):
-        return dict, [(anatomy(key), anatomy(member)) for key, member in value.items()]
+        return dict, [(anatomy(key), anatomy(item)) for key, item in value.items()]
     if isinstance(value, list | tuple):
         return type(value), [anatomy(item) for item in value]
     if isinstance(value, BaseModel) or hasattr(value, "__dataclass_fields__"):

@@ -219,7 +219,7 @@ async def test_a_new_scheduler_finds_all_ends_beyond_the_first_page(cluster, mon
     cluster.run(cluster.store.settle([End(run.key, run.fence, "succeeded") for run in runs]))
     released = []
     waiters = Waiters(cluster.store, Counting(cluster), lambda done: released.extend(done.released))
-    running = asyncio.create_task(waiters.run(lambda _: asyncio.Event().wait()))  # the first turn needs no pause
+    running = asyncio.create_task(waiters.run(lambda _: asyncio.Event().wait()))  # the first round needs no pause
     await until_async(lambda: len(released) >= 2)
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)

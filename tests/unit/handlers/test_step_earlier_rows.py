@@ -15,7 +15,7 @@ start = test_steps.start
 
 
 def as_of_0_5(box):
-    """That version stored no turns, and gave a failed step a number, but no row."""
+    """That version stored no outcome numbers, and gave a failed step a number, but no row."""
     with box.transaction() as connection:
         connection.execute(sa.text("delete from rota_step where call_of is not null"))
         connection.execute(sa.text("update rota_step set outcome_number = null, after_outcome = null"))

@@ -15,7 +15,7 @@ ERROR = json.dumps({"type": "ConnectionError", "message": "away"})
 STORE = SimpleNamespace(limits=lambda change: change)
 
 
-class Link:
+class FakeConnection:
     """Records the changes of limits, unless the store is away."""
 
     def __init__(self):
@@ -40,13 +40,13 @@ def facts(changes, *names):
 
 
 async def test_successes_alone_are_not_reported():
-    connection = Link()
+    connection = FakeConnection()
     await reports(("succeeded", None)).send(STORE, connection)
     assert connection.changes == []
 
 
 async def test_a_fault_is_reported_once_with_the_outcomes_around_it():
-    connection = Link()
+    connection = FakeConnection()
     made = reports(("succeeded", None), ("release", None), ("snooze", 0.0), ("retry", None))
     await made.send(STORE, connection)
     await made.send(STORE, connection)
@@ -54,7 +54,7 @@ async def test_a_fault_is_reported_once_with_the_outcomes_around_it():
 
 
 async def test_the_longest_pause_is_reported_after_an_outage_of_the_store():
-    connection = Link()
+    connection = FakeConnection()
     made = reports(("snooze", 30.0), ("snooze", 120.0), ("snooze", 5.0))
     connection.away = True
     with pytest.raises(Unreachable):

@@ -126,8 +126,8 @@ def test_a_capped_key_does_not_block_the_others():
     limits = {"a": StoredLimit("a", code={"running": 10, "key": "id", "each": {"running": 2}})}
     groups = [group(["a", str(n)]) for n in range(3)]
     slots = [Slot(groups[0].limit_group, True, 2, ""), Slot(groups[1].limit_group, False, 1, "")]
-    turns = plan(limits, slots, groups, NOW, 500)
-    assert turns.take == {groups[1]: 1, groups[2]: 2}
+    admission = plan(limits, slots, groups, NOW, 500)
+    assert admission.take == {groups[1]: 1, groups[2]: 2}
 
 
 def test_a_run_needs_room_in_all_its_limits():
@@ -140,11 +140,11 @@ def test_a_rate_gives_its_starts_evenly_and_saves_none_up():
     limit, started, waits = StoredLimit("a", code={"rate": 100.0}), [], []
     now = NOW
     for _ in range(400):
-        turns = plan({"a": limit}, [], [group(["a", ""])], now, 500)
-        started += [now] * sum(turns.take.values())
-        waits.append(turns.wait)
-        limit = StoredLimit("a", code=limit.code, state=turns.states.get("a", limit.state))
-        now += timedelta(seconds=turns.wait)
+        admission = plan({"a": limit}, [], [group(["a", ""])], now, 500)
+        started += [now] * sum(admission.take.values())
+        waits.append(admission.wait)
+        limit = StoredLimit("a", code=limit.code, state=admission.states.get("a", limit.state))
+        now += timedelta(seconds=admission.wait)
     first_second = sum(at < NOW + timedelta(seconds=1) for at in started)
     assert 98 <= first_second <= 101
     assert min(waits) >= 0.025
@@ -167,11 +167,11 @@ def test_a_generous_rate_starts_a_few_runs_together():
 )
 def test_a_run_that_the_store_sends_back_uses_up_nothing(limit):
     held = group(["a", ""])
-    turns = plan({"a": limit}, [], [held], NOW, 500)
-    assert turns.take == {held: 1}
+    admission = plan({"a": limit}, [], [held], NOW, 500)
+    assert admission.take == {held: 1}
 
     def next_take(started):
-        after = replace(limit, state=turns.states_after(started)["a"])
+        after = replace(limit, state=admission.states_after(started)["a"])
         return plan({"a": after}, [Slot(each, True, 1, "2027") for each in started], [held], NOW, 500).take
 
     assert (next_take([]), next_take([held.limit_group])) == ({held: 1}, {})
@@ -180,8 +180,8 @@ def test_a_run_that_the_store_sends_back_uses_up_nothing(limit):
 def test_the_state_of_a_limit_keeps_no_key_with_a_slow_rate():
     earlier = {f"={n}": NOW.timestamp() + 1000 for n in range(5)}
     limit = StoredLimit("a", code={"key": "n", "each": {"rate": 0.001}}, state={"next": earlier})
-    turns = plan({"a": limit}, [], [held := group(["a", "new"])], NOW, 500)
-    assert (turns.take, turns.states["a"].get("next")) == ({held: 1}, None)
+    admission = plan({"a": limit}, [], [held := group(["a", "new"])], NOW, 500)
+    assert (admission.take, admission.states["a"].get("next")) == ({held: 1}, None)
 
 
 @pytest.mark.parametrize(("age", "starts"), [(999, 0), (1000, 1)])

@@ -1,4 +1,4 @@
-"""Imports at startup. Users wait for them with every command and whenever a member starts."""
+"""Imports at startup. Users wait for them with every command and whenever a node starts."""
 
 import subprocess
 import sys

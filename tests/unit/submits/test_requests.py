@@ -157,7 +157,7 @@ class ScriptedStore:
         self.calls = []
 
     def submit(self, jobs, *, repeated=False, own_transaction=True):
-        def steps():
+        def queries():
             self.calls.append(([job.id for job in jobs], repeated, own_transaction))
             answer = self.answers.pop(0) if self.answers else None
             if isinstance(answer, Exception):
@@ -165,7 +165,7 @@ class ScriptedStore:
             return answer or [JobRef(job.id, duplicate=False) for job in jobs]
             yield
 
-        return Transaction("submit", steps, use_indexes=True)
+        return Transaction("submit", queries, use_indexes=True)
 
 
 def run_plan(plan):

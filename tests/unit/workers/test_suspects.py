@@ -1,4 +1,4 @@
-"""The turns of suspects, in one process and in two, on a clock that the test moves."""
+"""Suspects run one at a time, in one process and in two, on a clock that the test moves."""
 
 import asyncio
 from types import SimpleNamespace

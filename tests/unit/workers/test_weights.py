@@ -1,4 +1,4 @@
-"""The weights of queues: the rule of turns, its use in a worker, and the ways to give weights."""
+"""The weights of queues: the rule that picks the next queue, its use in a worker, and the ways to give weights."""
 
 from collections import Counter
 from types import SimpleNamespace
@@ -29,9 +29,9 @@ deals = st.lists(
 )
 
 
-def assert_shares(turns, weights):
-    """Each pair of queues has had turns by its weights, but for one turn of each."""
-    counts = Counter(turns)
+def assert_shares(picks, weights):
+    """Each pair of queues was picked in proportion to its weights, give or take one pick each."""
+    counts = Counter(picks)
     for a in weights:
         for b in weights:
             assert counts[a] * weights[b] - counts[b] * weights[a] <= weights[a] + weights[b]
@@ -42,27 +42,27 @@ def assert_shares(turns, weights):
 
 @given(weights, deals, st.integers(0, 200))
 def test_backlogs_share_the_turns_whatever_came_before(weights, before, most):
-    """So no queue starves, and a queue that was idle has saved no turns."""
-    turns = Strides(weights)
+    """So no queue starves, and a queue that was idle has saved no picks."""
+    strides = Strides(weights)
     for each in before:
-        turns.deal(*each)
-    assert_shares(turns.deal(most, PLENTY)[0], weights)
+        strides.deal(*each)
+    assert_shares(strides.deal(most, PLENTY)[0], weights)
 
 
 @given(weights, deals)
 def test_no_turn_stays_unused_while_a_run_waits(weights, deals):
-    turns = Strides(weights)
+    strides = Strides(weights)
     for most, waiting in deals:
-        dealt, awaited = turns.deal(most, waiting)
+        dealt, awaited = strides.deal(most, waiting)
         assert (len(dealt), awaited) == (min(most, sum(waiting.values())), None)
         assert Counter(dealt) <= Counter(waiting)
 
 
 @given(weights, deals)
 def test_the_order_does_not_depend_on_when_expected_messages_arrive(weights, deals):
-    turns, dealt = Strides(weights), []
+    strides, dealt = Strides(weights), []
     for most, waiting in deals:
-        some, awaited = turns.deal(most, waiting, QUEUES)
+        some, awaited = strides.deal(most, waiting, QUEUES)
         assert len(some) == most or some.count(awaited) == waiting.get(awaited, 0)
         dealt += some
     assert dealt == Strides(weights).deal(len(dealt), PLENTY)[0]
@@ -70,16 +70,16 @@ def test_the_order_does_not_depend_on_when_expected_messages_arrive(weights, dea
 
 @given(weights, st.integers(0, 100), st.integers(0, 100))
 def test_refunded_turns_are_dealt_again(weights, used, unused):
-    turns = Strides(weights)
-    dealt, _ = turns.deal(used + unused, PLENTY)
-    turns.refund(dealt[used:])
-    assert turns.deal(unused, PLENTY)[0] == dealt[used:]
+    strides = Strides(weights)
+    dealt, _ = strides.deal(used + unused, PLENTY)
+    strides.refund(dealt[used:])
+    assert strides.deal(unused, PLENTY)[0] == dealt[used:]
 
 
 def test_an_idle_queue_does_not_wait_for_the_refunded_turns_of_another():
-    turns = Strides(EIGHT)
-    turns.refund(turns.deal(500, {"bulk": 500})[0])
-    assert turns.deal(9, {"bulk": 500, "urgent": 500})[0].count("urgent") == 8
+    strides = Strides(EIGHT)
+    strides.refund(strides.deal(500, {"bulk": 500})[0])
+    assert strides.deal(9, {"bulk": 500, "urgent": 500})[0].count("urgent") == 8
 
 
 # The worker.
@@ -103,7 +103,7 @@ def test_the_others_wait_only_a_while_for_a_backlog_whose_messages_do_not_arrive
 
 
 def weighted_bench():
-    """A pipeline with four slots, for which two runs of each queue wait. Returns the attempts in the order of their turns."""
+    """A pipeline with four slots, for which two runs of each queue wait. Returns the attempts in the order picked."""
     bench = Bench(weights={"a": 1, "b": 1})
     attempts = [a_delivered_attempt() for _ in range(4)]
     for attempt, queue in zip(attempts, "abab", strict=True):
