@@ -3,7 +3,7 @@
 import gc
 
 from rota.sched.base.garbage import uncollected
-from rota.sched.node.process_one import step_aside
+from rota.sched.node.container_init import step_aside
 
 
 def main() -> None:

@@ -41,15 +41,15 @@ from rota.sched.broker.messages import PROBE, Delivery
 from rota.sched.broker.topology import MAX_DELAY, queue_of
 from rota.sched.broker.work import decode
 from rota.sched.model.attempts import Begins, Begun, End, Standing, entry
-from rota.sched.model.limits.held import AHEAD_SECONDS
+from rota.sched.model.limits.held_runs import AHEAD_SECONDS
 from rota.sched.model.limits.pace import MOMENT
 from rota.sched.model.run import UNKNOWN_SECONDS
 from rota.sched.model.states import is_idle, of_later_release
 from rota.sched.node.lifecycle import Backoff, set_within, tolerant, until_first
 from rota.sched.node.stats import Stats, average
 from rota.workers.attempts.attempt import NOT_REPEATED, Attempt, Bundle, DeliveredRun
-from rota.workers.attempts.handover import NOTHING
 from rota.workers.attempts.judge_attempt import has_failed, judge
+from rota.workers.attempts.pending_writes import NOTHING
 from rota.workers.attempts.slots import BATCH, Slots
 from rota.workers.breaker_reports import BreakerReports
 from rota.workers.commits.committers import Committers
@@ -108,13 +108,13 @@ class Pipeline:
 
     def __post_init__(self) -> None:
         self.executor = self.execute(self._judge)
-        self.held = DeferredEnds(self.store, self.end_connection, self.executor.works, self._pass_on)
+        self.deferred = DeferredEnds(self.store, self.end_connection, self.executor.works, self._pass_on)
         self._wake = asyncio.Event()
         repeatable = all(handler.repeatable for handler in self.handlers.values())
         self.slots = Slots(
             self.settings.concurrency,
             self.lease,
-            lambda: self.writes.spared + len(self.held.ends) + self.executor.gathering.spared,
+            lambda: self.writes.spared + len(self.deferred.ends) + self.executor.gathering.spared,
             self._wake,
             repeatable,
         )
@@ -250,7 +250,7 @@ class Pipeline:
 
     async def _begin(self, batch: dict[RunKey, DeliveredRun]) -> None:
         """Begins a batch of runs and passes them to the executor. Settles the messages of runs that did not begin."""
-        alone = batch.keys() == {self._suspects.turn}
+        alone = batch.keys() == {self._suspects.current}
         async with self._beginning:
             try:
                 if not alone:
@@ -328,7 +328,7 @@ class Pipeline:
                 end = value  # judged by the process of an isolated handler
             else:
                 end = judge(attempt, value, error, CHANCE.random(), now - attempt.began)
-            self.held.put(attempt, end, error)
+            self.deferred.put(attempt, end, error)
         self.stats.observe("run", [now - attempt.began for attempt, _, _ in ended])
         self.stats.trends.ran([each[0].run.handler for each in ended], [each[0].execution.took for each in ended])
 
@@ -580,11 +580,11 @@ class Pipeline:
 
     def release(self, attempts: Iterable[Attempt]) -> None:
         """Hands back runs that have not ended. Their attempts do not count."""
-        ended = {*self.held.ends, *(attempt for attempt, _ in self._outbox)}
+        ended = {*self.deferred.ends, *(attempt for attempt, _ in self._outbox)}
         for attempt in attempts:
             if not attempt.completed and attempt not in ended:
                 attempt.ownership = "released"
-                self.held.put(attempt, self._handed_back(attempt))
+                self.deferred.put(attempt, self._handed_back(attempt))
 
     def _handed_back(self, attempt: Attempt) -> End:
         kind, why = ("WorkerBusy", "had no free thread") if self.slots.open else ("WorkerStopped", "was stopped")
@@ -597,7 +597,7 @@ class Pipeline:
         """Takes the ends that wait for their code. A success counts only with its writes, which no other process can commit."""
         return [
             self._handed_back(attempt) if end.kind == "succeeded" and attempt.writes.pending else attempt.logged(end)
-            for attempt, end in self.held.take().items()
+            for attempt, end in self.deferred.take().items()
         ]
 
     def drop(self) -> None:

@@ -166,7 +166,7 @@ class Prefetch:
             if next_ != current and not (full or self.settings.prefetch):
                 # The messages that the worker already has do not count towards the new prefetch, but they do count
                 # towards the broker's limit.
-                next_ = max(least, min(next_, MOST_UNACKED - RESERVE - (self.consumer.held + promised - current)))
+                next_ = max(least, min(next_, MOST_UNACKED - RESERVE - (self.consumer.unacked + promised - current)))
             if next_ != current:
                 sizes[queue], promised = next_, promised + next_ - current
             keep[queue] = kept if full else next_

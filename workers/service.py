@@ -30,7 +30,7 @@ from rota.sched.handlers.hooks import enter
 from rota.sched.model.declared_schedules import DECLARES
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.states import DRAINING
-from rota.sched.node import broker_care, monitor
+from rota.sched.node import broker_checks, monitor
 from rota.sched.node.direct_url import require_direct
 from rota.sched.node.heartbeat import Lease, join
 from rota.sched.node.lifecycle import (
@@ -351,7 +351,7 @@ class Worker:
                 self._watch_runs(pipeline, stop),
                 every(min(600.0, settings.unknown_after / 3), lambda: self._announce_again(node)),
                 self._server.watch(settings.beat),
-                broker_care.keep_declared(self._consumer, settings, self._declare_queues, pipeline.messages.failed),
+                broker_checks.keep_declared(self._consumer, settings, self._declare_queues, pipeline.messages.failed),
             )
             if stop.is_set():
                 self._stats.set(DRAINING, [name for name, each in pipeline.handlers.items() if not each.repeatable])
@@ -440,7 +440,7 @@ class Worker:
         await until_first(
             self._compare_often(pipeline),
             self._watch_handlers(pipeline, stop),
-            every(min(10.0, self._settings.longest_hold / 4), lambda: self._guard(pipeline)),
+            every(min(10.0, self._settings.longest_unacked / 4), lambda: self._guard(pipeline)),
         )
 
     async def _compare_often(self, pipeline: Pipeline) -> None:
@@ -475,7 +475,7 @@ class Worker:
     async def _guard(self, pipeline: Pipeline) -> None:
         """Gives up old messages before their ack timeout, and checks that the broker still knows this consumer."""
         pipeline.messages.replace_old(
-            pipeline.running.values(), self._settings.longest_hold, in_order=pipeline.in_order
+            pipeline.running.values(), self._settings.longest_unacked, in_order=pipeline.in_order
         )
         try:
             await self._consumer.check()
@@ -498,7 +498,7 @@ class Worker:
         idle = until(lambda: pipeline.idle, self._settings.drain_timeout - rest)
         await until_first(idle, self._watch_runs(pipeline, stop))
         for attempt in list(pipeline.running.values()):
-            if attempt not in pipeline.held.ends:  # such a run has its outcome
+            if attempt not in pipeline.deferred.ends:  # such a run has its outcome
                 log.warning("handing back run %s, which did not end in time", attempt.run.key)
             pipeline.release([attempt])
             pipeline.executor.abandon(attempt)
@@ -517,18 +517,18 @@ class Worker:
         coroutines = pipeline.executor.stuck_coroutines
         unknown = {"unknown_handler": f"it lacks {', '.join(sorted(names))}"} if (names := pipeline.unknown) else {}
         self._stats.report(
-            {**broker_care.problems(self._consumer, self._publisher), **pipeline.unreadable, **unknown},
+            {**broker_checks.problems(self._consumer, self._publisher), **pipeline.unreadable, **unknown},
             lease=not lease.valid,
             stuck_threads=len(pipeline.executor.stuck) > coroutines
             or run_threads.stuck(PATIENCE)
-            or pipeline.held.longer_than(PATIENCE),
+            or pipeline.deferred.longer_than(PATIENCE),
             stuck_coroutines=coroutines,
         )
         self._stats.set("running", len(pipeline.running))
         self._stats.set("run_s", self._stats.run_seconds.copy())
         listens = self._settings.broker == STORE
         self._stats.set("connections", self._connections.most + listens + self._pools.most)
-        self._stats.set("held", self._consumer.held)
+        self._stats.set("held", self._consumer.unacked)
         self._stats.set("serves", self._queues if self._prefetch is not None and self._consumer.up else [])
         if self._weights:
             self._stats.set("weights", self._weights)

@@ -41,7 +41,7 @@ class Suspects:
     locks: Locks
 
     def __post_init__(self) -> None:
-        self.turn: RunKey | None = None
+        self.current: RunKey | None = None
         """The suspect that this process handles."""
         self._waiting: DeliveredRun | None = None
         self._pause_ends = -math.inf
@@ -60,18 +60,18 @@ class Suspects:
     @property
     def watchful(self) -> bool:
         """Whether the caller has to ask `due` every `LOOK_SECONDS`."""
-        return self.turn is not None or self.locks.shared
+        return self.current is not None or self.locks.shared
 
     def offer(self, delivered: DeliveredRun) -> None:
         """Accepts a suspect. If that is not possible now, its message comes again later, perhaps to another worker."""
         now = time.monotonic()
-        if self.turn is None and (now >= self._rested or not self.slots.running):
+        if self.current is None and (now >= self._rested or not self.slots.running):
             if self.locks.take(Lock.SUSPECT) and self.locks.take(Lock.PAUSE):
                 log.warning(
                     "run %s may have crashed two workers: pausing new runs on this worker, so that it runs alone",
                     delivered.key,
                 )
-                self.turn, self._waiting, self._last_refusal = delivered.key, delivered, -math.inf
+                self.current, self._waiting, self._last_refusal = delivered.key, delivered, -math.inf
                 self._pause_ends = now + 2 * PROVEN_SECONDS  # another process may hang
                 return
             self.locks.release(Lock.SUSPECT)
@@ -92,7 +92,7 @@ class Suspects:
                 self._pause(now, paused=True)
                 suspect, self._waiting, self._pause_ends = self._waiting, None, now + ALONE_SECONDS
                 return suspect
-        elif self.turn is not None and all(key != self.turn for key, _ in self.slots.running):
+        elif self.current is not None and all(key != self.current for key, _ in self.slots.running):
             self.finish()
         if self._waiting is not None or now < self._pause_ends:
             self._pause(now, paused=True)
@@ -120,6 +120,6 @@ class Suspects:
         """Lets other runs and suspects begin. Returns the message of a suspect that has not begun."""
         if self._waiting is not None:
             self.messages.give_back([self._waiting])
-        self.turn, self._waiting, self._pause_ends = None, None, -math.inf
+        self.current, self._waiting, self._pause_ends = None, None, -math.inf
         for lock in Lock:
             self.locks.release(lock)

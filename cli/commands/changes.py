@@ -31,7 +31,7 @@ lazy from rota.sched.model.dead import PORTION
 lazy from rota.sched.model.edits import Cancel, Cancelled, PauseResult
 lazy from rota.sched.model.filters import RUN_FILTERS
 lazy from rota.sched.model.limits.gates import ALL_QUEUES
-lazy from rota.sched.model.limits.held import is_paused
+lazy from rota.sched.model.limits.held_runs import is_paused
 lazy from rota.sched.model.names import find_handler
 lazy from rota.sched.model.policy import positive
 lazy from rota.sched.store.common.changes.cancel_many import cancel_idle_named

@@ -33,7 +33,7 @@ from rota.sched.node.settings import Settings
 lazy from rota.cli import logs
 lazy from rota.cli.app_files import reference_of, same_file
 lazy from rota.cli.live_view import show_runs
-lazy from rota.cli.one_process import LOCAL, alone, recover
+lazy from rota.cli.local_broker_recovery import LOCAL, alone, recover
 lazy from rota.cli.watch_code import next_change, watching
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.apps.load_app import load_app

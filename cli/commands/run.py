@@ -21,7 +21,7 @@ from rota.cli.options import flag, several, text
 from rota.cli.render import output
 from rota.sched.base.errors import UsageError
 lazy from rota.cli.app_files import reference_of
-lazy from rota.cli.one_process import LOCAL, alone, recover
+lazy from rota.cli.local_broker_recovery import LOCAL, alone, recover
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.client import default
 lazy from rota.sched.client.client import AsyncClient

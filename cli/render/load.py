@@ -10,7 +10,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.store.common.calendars import read_calendars
 from rota.sched.store.transaction import Queries, transaction
 from rota.sched.timing.calendars import Calendar, is_code, unknown
-from rota.sched.timing.load import MINUTES, Load, Planned, load
+from rota.sched.timing.forecast import MINUTES, Load, Planned, load
 from rota.sched.timing.schedule import Schedule
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.views import Row

@@ -15,7 +15,7 @@ from rota.sched.client.explain.reasons import needs_text
 from rota.sched.model.edits import change_text
 from rota.sched.model.hosted_tasks import handler_text, shown_args, task_of
 from rota.sched.model.late import late_text
-from rota.sched.model.limits.held import due_since, is_paused, waits_for_resume
+from rota.sched.model.limits.held_runs import due_since, is_paused, waits_for_resume
 from rota.sched.model.order import COUNTED
 from rota.sched.model.paused import is_stopped
 from rota.sched.model.policy import stored_field

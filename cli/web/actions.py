@@ -3,8 +3,8 @@
 from typing import Any
 
 from rota.cli.actions import ACTIONS, Action, subject_of
+from rota.cli.web.action_counts import effects, of_queue
 from rota.cli.web.bulk import named, of_selection
-from rota.cli.web.effects import effects, of_queue
 from rota.cli.web.formats import as_json, described
 from rota.cli.web.refusals import in_form_words
 from rota.sched.base.errors import UsageError

@@ -11,7 +11,7 @@ from rota.cli.web.formats import of_jobs, of_members
 from rota.sched.base.errors import NotFound, NotMigrated, UsageError
 from rota.sched.base.ids import check_target, short
 from rota.sched.client.lists import check_state, full_id
-from rota.sched.model.needs import ADDED, NODE_STATES, OPEN, BatchMember
+from rota.sched.model.needs import ADDED, MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs import waiters
 from rota.sched.store.transaction import Queries, transaction
@@ -24,7 +24,7 @@ SHOWN = 50
 CHILDREN = 200
 """Once the page of a job has this many children, it only links to those of further calls."""
 _FAILED = ("dead", "expired", "cancelled", "discarded")
-_ORDER = [*(state for state in NODE_STATES if state not in OPEN), *reversed(OPEN)]
+_ORDER = [*(state for state in MEMBER_STATES if state not in OPEN), *reversed(OPEN)]
 
 
 class Page(NamedTuple):
@@ -83,7 +83,7 @@ async def members(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
     page. With `call`, the members are the children of that call of the job.
     """
     client, state, after = desk.client, query.get("state") or None, query.get("after", "")
-    check_state(state, NODE_STATES)
+    check_state(state, MEMBER_STATES)
     if state and after and not (after.isdecimal() and len(after) < 10):
         raise _no_member(after)
     start = int(after) if state and after else 0

@@ -5,7 +5,7 @@ from typing import Any
 
 from rota.cli.actions import ACTIONS, STILL_WANTED, Action, Input, command, counted
 from rota.cli.render.output import by_state
-from rota.cli.web.effects import declared_warnings, parents_warning
+from rota.cli.web.action_counts import declared_warnings, parents_warning
 from rota.cli.web.formats import FILTERS, described, label
 from rota.cli.web.run_lists import list_of
 from rota.cli.web.selections import NAMED, Selection

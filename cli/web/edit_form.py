@@ -9,8 +9,8 @@ from typing import Any
 
 from rota.cli.actions import ACTIONS, TIMING, Input, command, counted, is_edited, subject_of
 from rota.cli.options import RECURRING, exact, given
+from rota.cli.web.action_counts import declared_warnings
 from rota.cli.web.argument_fields import Argument, arguments_of, text_of
-from rota.cli.web.effects import declared_warnings
 from rota.cli.web.form import Form, with_values
 from rota.cli.web.formats import FILTERS, described, label
 from rota.cli.web.timing import TICKS, Timing, edited_timing, timing_of
@@ -23,7 +23,7 @@ from rota.sched.handlers.signature import check_args
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.edits import Definition, Update, change_text, revised
 from rota.sched.model.hosted_tasks import find_task, handler_text, is_editable
-from rota.sched.model.limits.held import is_untouched
+from rota.sched.model.limits.held_runs import is_untouched
 from rota.sched.model.policy import Policy
 from rota.sched.model.waits import waits_for
 from rota.sched.store.transaction import transaction

@@ -10,7 +10,7 @@ lazy from collections.abc import Callable
 from rota.cli.render.load import calendars_of, forecast, planned_of
 lazy from rota.sched.client.client import AsyncClient
 lazy from rota.sched.store.views import Row
-lazy from rota.sched.timing.load import Planned
+lazy from rota.sched.timing.forecast import Planned
 
 AT_ONCE = 1_000
 """The number of schedules that are read together. A page waits for a forecast of fewer schedules."""

@@ -20,7 +20,7 @@ from rota.sched.model.expect import overdue_text
 from rota.sched.model.hosted_tasks import handler_text, shown_args, task_of
 from rota.sched.model.late import late_text
 from rota.sched.model.limits import key_text
-from rota.sched.model.limits.held import is_untouched
+from rota.sched.model.limits.held_runs import is_untouched
 from rota.sched.model.order import behind_text, stuck_text
 from rota.sched.model.states import STATES
 from rota.sched.model.steps import SHOWN_BYTES

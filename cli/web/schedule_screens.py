@@ -13,7 +13,7 @@ from rota.cli.web.paging import Rows, count_of, page_of, slice_of
 from rota.sched.base.durations import instant, rfc3339, seconds
 from rota.sched.base.errors import UsageError
 from rota.sched.model.filters import JOB_FILTERS
-from rota.sched.timing.load import firing
+from rota.sched.timing.forecast import firing
 lazy from rota.cli.web.connections import Context, Desk, Query
 lazy from rota.sched.store.views import Row, RunRow
 

@@ -12,7 +12,7 @@ from itertools import batched
 from typing import Any
 
 from rota.cli.actions import ACTIONS
-from rota.cli.web.effects import dead_parents
+from rota.cli.web.action_counts import dead_parents
 from rota.cli.web.filters import filled, keywords
 from rota.cli.web.formats import kind, of_jobs, target
 from rota.cli.web.run_lists import LISTS, list_of

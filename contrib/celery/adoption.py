@@ -9,7 +9,7 @@ from typing import Any
 
 from celery.app.trace import setup_worker_optimizations
 from celery.utils.time import rate
-from rota.contrib.celery import beat, commits, delivery, ends, messages, refusals, running
+from rota.contrib.celery import beat, commits, delivery, ends, messages, refusals, task_handler
 from rota.contrib.celery.routes import is_broadcast, routes_of
 from rota.contrib.celery_envelope import ENVELOPE
 from rota.sched.apps.app import App
@@ -140,7 +140,7 @@ def add_tasks(app: App, celery: Any, report_to: Collection[str] = ()) -> None:
 
 def _add_task(app: App, task: Any, queue: str) -> None:
     def run(ctx: Context, /, **arguments: Any) -> Any:  # noqa: ARG001 - they are in the message
-        return running.run(task, ctx)
+        return task_handler.run(task, ctx)
 
     if key := getattr(limit := limit_of(task), "key", None):
         run.__signature__ = _with_key(signature_of(run), task, str(key))  # type: ignore[attr-defined]

@@ -14,12 +14,12 @@ from typing import Any
 from celery.exceptions import TaskRevokedError
 from celery.worker import state
 from rota.contrib.celery import delivery, ends
+from rota.contrib.celery.execute_in_pool import Ticket
 from rota.contrib.celery.pooled import Taken
-from rota.contrib.celery.tickets import Ticket
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.attempts import entry
 from rota.workers.hosted import host
-lazy from rota.workers.hosted.line import Order
+lazy from rota.workers.hosted.messages import Order
 
 BUFFER_SECONDS = 1.0
 """The longest time that a task waits for room in the pool."""

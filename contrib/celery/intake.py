@@ -28,7 +28,7 @@ from rota.sched.base.weights import parse_queues
 from rota.sched.node.lifecycle import EXIT_SECONDS, Backoff
 from rota.sched.node.settings import Settings
 from rota.workers.hosted import host, pool_logs
-from rota.workers.hosted.line import Order, Spec
+from rota.workers.hosted.messages import Order, Spec
 
 log = logging.getLogger("rota.celery")
 

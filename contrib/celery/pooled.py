@@ -14,9 +14,9 @@ from celery.exceptions import TimeLimitExceeded, WorkerLostError
 from celery.utils.saferepr import saferepr
 from celery.worker import state
 from rota.contrib.celery import commits, ends
-from rota.contrib.celery.running import REQUEUE_SECONDS, for_history, is_next_attempt, retry_as_attempt
+from rota.contrib.celery.execute_in_pool import Returned, Ticket, in_pool
 from rota.contrib.celery.sending import TAKES, Sent
-from rota.contrib.celery.tickets import Returned, Ticket, in_pool
+from rota.contrib.celery.task_handler import REQUEUE_SECONDS, for_history, is_next_attempt, retry_as_attempt
 from rota.sched.handlers.exceptions import NoRetry, Snooze
 from rota.workers.concurrency.programs import kill, stop_programs
 from rota.workers.hosted import host, pool_logs

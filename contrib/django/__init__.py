@@ -9,7 +9,7 @@ The keys of `ROTA` are the names of the environment variables `ROTA_*` without t
 
 import sys
 
-from rota.sched.node.process_one import step_aside
+from rota.sched.node.container_init import step_aside
 
 # As process 1 of a container, this program would miss SIGTERM while Django loads all models, which it does before it
 # loads the command. So `step_aside` restarts it now, as the child of a small supervisor.

@@ -135,7 +135,7 @@ def execute(database: Any, writes: Iterable[Write]) -> None:
             if isinstance(write.statement, SqlText):
                 cursor.execute(write.statement.for_driver("format"), write.values)
             else:
-                from rota.sched.store.common.lent import lent  # noqa: PLC0415 - Django starts without SQLAlchemy
+                from rota.sched.store.common.wrap_driver import lent  # noqa: PLC0415 - Django starts without SQLAlchemy
 
                 with database.wrap_database_errors, lent(database.connection) as connection:
                     user_writes.execute(connection, write)

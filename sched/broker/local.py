@@ -212,7 +212,7 @@ class LocalConsumer(LocalConnection):
         self._open: dict[int, tuple[Reader, Message]] = {}
 
     @property
-    def held(self) -> int:
+    def unacked(self) -> int:
         return len(self._open)
 
     async def start(self, wait: float | None = None, *, store: str | None = None) -> None:

@@ -164,7 +164,7 @@ class Consumer(BrokerConnection, Protocol):
     epoch: int
 
     @property
-    def held(self) -> int:
+    def unacked(self) -> int:
         """The number of deliveries that are not acknowledged."""
 
     async def consume(self, queue: str, prefetch: int, on_message: OnMessage) -> None:

@@ -17,7 +17,7 @@ from rota.sched.store.common.apply import apply_calendars, apply_schedules
 from rota.sched.store.transaction import Queries, Transaction
 lazy from rota.sched.client.plans import Plan
 lazy from rota.sched.model.job import NewJob
-lazy from rota.sched.store.common.sweep_calendars import sweep
+lazy from rota.sched.store.common.recompute_cursors import sweep
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.timing.calendars import Calendar
 

@@ -10,7 +10,7 @@ from rota.sched.store.transaction import transaction
 from rota.sched.timing.calendars import Calendar, Days, check_own_name, is_code, of_code
 lazy from rota.sched.model.declared_schedules import calendar_undone_by_deploy
 lazy from rota.sched.store.common.calendars import all_calendars, delete_calendar, one_calendar, write_calendar
-lazy from rota.sched.store.common.sweep_calendars import sweep
+lazy from rota.sched.store.common.recompute_cursors import sweep
 
 
 class CalendarMethods(Base):

@@ -58,7 +58,7 @@ def dependents_of(store: Store, ids: Sequence[str]) -> Queries[Dependents]:
         level = {call.run.job_id for call in calls} - seen
         seen = seen | level
     # The cancel of a member also ends its waiters, which may lead lines.
-    dependents.entries = yield from store.places_of(sorted({*ids, *(waiter for waiter, _ in dependents.pairs)}))
+    dependents.entries = yield from store.line_entries_of(sorted({*ids, *(waiter for waiter, _ in dependents.pairs)}))
     return dependents
 
 

@@ -21,7 +21,7 @@ from rota.sched.client.client import AsyncClient, Client
 from rota.sched.client.plans import CallingRun
 from rota.sched.handlers.context import AS_CALLER, REPORTING, Context, current_run
 from rota.sched.store import open_store
-from rota.sched.store.first_use import load_all
+from rota.sched.store.lazy_imports import load_all
 from rota.sched.store.shared_connections import ThreadedConnection
 lazy from rota.sched.model.job import Call, JobRef, Origin
 lazy from rota.sched.store.protocol import Store

@@ -20,8 +20,8 @@ from rota.sched.client.plans import Plan, named
 from rota.sched.model.dead import PORTION
 from rota.sched.model.edits import Cancel, Cancelled, Pause, PauseResult, Resume
 from rota.sched.model.limits import EnforceLimits
-from rota.sched.model.limits.held import AHEAD_SECONDS
-from rota.sched.model.needs import NODE_STATES, OPEN, BatchMember, paused_for
+from rota.sched.model.limits.held_runs import AHEAD_SECONDS
+from rota.sched.model.needs import MEMBER_STATES, OPEN, BatchMember, paused_for
 from rota.sched.store.common.changes.cancel_many import cancel_idle_jobs
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs import waiters
@@ -48,7 +48,7 @@ class Members(Listing[BatchMember]):
         self._seen: set[str] = set()
         self._found = False
         check_target(self._todo[0])
-        check_state(state, NODE_STATES)
+        check_state(state, MEMBER_STATES)
         check_flags(deep=deep)
 
     def next_page(self, store: Store) -> Plan[Sequence[BatchMember]]:

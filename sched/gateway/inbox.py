@@ -51,7 +51,7 @@ class Locked(RotaError):  # noqa: N818 - not an error
 class Inbox(ABC):
     """Consumes `queue` and passes one batch at a time to `flush`. Use it only in the event loop.
 
-    longest_hold: the longest time that a delivery stays unacknowledged while the store is unreachable, in seconds.
+    longest_unacked: the longest time that a delivery stays unacknowledged while the store is unreachable, in seconds.
     """
 
     queue: ClassVar[str]
@@ -64,14 +64,14 @@ class Inbox(ABC):
         consumer: Consumer,
         publisher: Publisher,
         *,
-        longest_hold: float,
+        longest_unacked: float,
     ) -> None:
         self._store = store
         self._connection = connection
         self._consumer = consumer
         self._ordering = consumer if self.ordered and isinstance(consumer, Ordering) else None
         self._publisher = publisher
-        self._longest_hold = longest_hold
+        self._longest_hold = longest_unacked
         self.received = 0
         """The number of deliveries that were part of a batch."""
         self._began = 0.0
@@ -142,7 +142,7 @@ class Inbox(ABC):
                     log.warning("%s: keeping the batch until the store is back; %s", self.queue, error)
                 repeated = True
             await self._pause(backoff, delivery)
-            # Half of `longest_hold`, because the deliveries may already have waited as long for the previous batch.
+            # Half of `longest_unacked`, because the deliveries may already have waited as long for the previous batch.
             if time.monotonic() > min(end, self._began + self._longest_hold / 2):
                 raise Void("the store has been unreachable for too long")
 

@@ -30,7 +30,7 @@ UNKNOWN = "unknown"
 """The outcome of a member that the store no longer has, because its history was deleted."""
 OPEN = tuple(dict.fromkeys(("scheduled", "paused", "sleeping", *STATES)))
 """The states of a member that has neither ended nor died."""
-NODE_STATES = (*OPEN, "succeeded", "dead", "cancelled", "expired", "discarded", UNKNOWN)
+MEMBER_STATES = (*OPEN, "succeeded", "dead", "cancelled", "expired", "discarded", UNKNOWN)
 
 
 class Edge(NamedTuple):

@@ -179,9 +179,9 @@ class TickPlan:
     """The plan for a batch of due schedules. Depends only on the rows and on the store's time `now`.
 
     over: the schedules that have ended.
-    held: the schedules that their overlap policy blocks. No scheduler claims them again until their regular runs, and
+    blocked: the schedules that their overlap policy blocks. No scheduler claims them again until their regular runs, and
         the backfilled run that goes next, have ended.
-    yielding: the schedules whose first held backfilled run is promoted.
+    promoting: the schedules whose first held backfilled run is promoted.
     replaced: the jobs whose live runs have to be cancelled, each with the tick that replaces them.
     broken: the jobs whose schedule cannot be computed, each with the reason.
     """
@@ -191,8 +191,8 @@ class TickPlan:
     moved: list[Move] = field(default_factory=list)
     skipped: list[Skip] = field(default_factory=list)
     over: list[str] = field(default_factory=list)
-    held: list[str] = field(default_factory=list)
-    yielding: list[str] = field(default_factory=list)
+    blocked: list[str] = field(default_factory=list)
+    promoting: list[str] = field(default_factory=list)
     replaced: list[tuple[str, datetime]] = field(default_factory=list)
     broken: list[tuple[str, str]] = field(default_factory=list)
 
@@ -242,7 +242,7 @@ class TickPlan:
             self.take(due.job_id, Advance((), (), cursor, later, due.missed), schedule)
             return
         if beside and beside.goes_next and not live and skips_late(schedule):
-            self.held.append(due.job_id)  # only after the wait can the plan tell whether the tick is too late
+            self.blocked.append(due.job_id)  # only after the wait can the plan tell whether the tick is too late
             return
         if beside and schedule.overlap == "skip" and not skips_late(schedule):
             live = live if beside.blocks(schedule, cursor, live, self.now, due.missed) else 0
@@ -255,9 +255,9 @@ class TickPlan:
             if plan.next is not None and ran_early(plan.next, due.ahead):
                 plan = replace(plan, next=last, due=due_time(schedule, due.job_id, last, cursor))
         if live and plan.runs and beside and not beside.goes_next:
-            self.yielding.append(due.job_id)
+            self.promoting.append(due.job_id)
         if live and plan.runs and schedule.overlap in {"wait", "cancel_other"}:
-            self.held.append(due.job_id)
+            self.blocked.append(due.job_id)
             if schedule.overlap == "cancel_other":
                 self.replaced.append((due.job_id, cursor))
             return

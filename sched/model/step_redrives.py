@@ -5,7 +5,7 @@ import math
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
-from rota.sched.model.steps import Step, in_turns
+from rota.sched.model.steps import Step, in_outcome_order
 
 
 def repeated(steps: Collection[Step], name: str) -> list[str]:
@@ -115,7 +115,7 @@ def _cancelled_with(steps: Collection[Step], first: Step) -> list[Step]:
 
 def _losers(steps: Collection[Step], deleted: Collection[Step]) -> list[Step]:
     """The calls that the handler has cancelled right after a deleted outcome, and not after a timer."""
-    won = {step.seen_at for step in in_turns(deleted) if not step.is_timer}
+    won = {step.seen_at for step in in_outcome_order(deleted) if not step.is_timer}
     fired = {step.outcome_number: step.number for step in sorted(steps, key=lambda step: -step.number) if step.is_timer}
     cancelled = (step for step in steps if step.is_cancelled and step.seen_at in won)
     return [step for step in cancelled if _latest_number(step) < fired.get(step.outcome_number, math.inf)]

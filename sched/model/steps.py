@@ -151,7 +151,7 @@ def timer_name(number: int) -> str:
     return f" timer {number}"
 
 
-def in_turns(steps: Iterable[Step]) -> list[Step]:
+def in_outcome_order(steps: Iterable[Step]) -> list[Step]:
     """The outcomes that a resume returns, in order. A row without an outcome number follows all that ended earlier."""
     latest, keyed = 0, []
     outcomes = [step for step in steps if step.ended_at and (step.error or step.call_of is None)]

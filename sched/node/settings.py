@@ -149,7 +149,7 @@ class Settings:
             )
 
     @property
-    def longest_hold(self) -> float:
+    def longest_unacked(self) -> float:
         """The longest time that a process leaves a delivery unacknowledged, in seconds: a third of the ack timeout.
 
         The rest is a safety margin, because returning a delivery to the broker can be delayed.

@@ -24,13 +24,13 @@ from rota.sched.gateway.events import publish_events
 from rota.sched.gateway.ingest import Ingest
 from rota.sched.gateway.notices import publish_notices
 from rota.sched.model.metrics import run_seconds
-from rota.sched.node import broker_care, monitor
+from rota.sched.node import broker_checks, monitor
 from rota.sched.node.direct_url import require_direct
 from rota.sched.node.heartbeat import Heartbeat, Lease, join
 from rota.sched.node.lifecycle import every, rejoining, stop_on_signals, tolerant, until_first
 from rota.sched.node.same_server import SameServer
 from rota.sched.node.stats import Stats
-from rota.sched.scheduler import left_signals
+from rota.sched.scheduler import unread_signals
 from rota.sched.scheduler.alerts import check_deadlines
 from rota.sched.scheduler.claims import scheduling_of, watermarks
 from rota.sched.scheduler.dead_letters import Collector
@@ -124,8 +124,8 @@ class Scheduler:
         await self._publisher.start(store=identity)  # fails at once if the vhost belongs to another store
         listening = asyncio.create_task(self._scheduling.listen(self._wake, self._broadcast_cancel))
         parts = (self._store, self._command_connection, self._consumer, self._publisher)
-        commands = Ingest(*parts, longest_hold=self._settings.longest_hold)
-        collector = Collector(*parts, longest_hold=self._settings.longest_hold)
+        commands = Ingest(*parts, longest_unacked=self._settings.longest_unacked)
+        collector = Collector(*parts, longest_unacked=self._settings.longest_unacked)
         await commands.start()
         await collector.start()
         await self._consumer.start(store=identity)
@@ -193,9 +193,9 @@ class Scheduler:
                 self._check_deadlines(dispatcher),
                 every(HOUSEKEEPING_SECONDS, self._run_housekeeping),
                 self._server.watch(settings.beat),
-                broker_care.keep_declared(self._consumer, settings, lambda _: self._consumer.declare()),
+                broker_checks.keep_declared(self._consumer, settings, lambda _: self._consumer.declare()),
                 self._waiters.run(dispatcher.pause),
-                left_signals.scan(store, self._command_connection, dispatcher.pause),
+                unread_signals.scan(store, self._command_connection, dispatcher.pause),
             )
             if stop.is_set():
                 await dispatcher.drain(settings.drain_timeout / 2)
@@ -335,7 +335,7 @@ class Scheduler:
         """Returns the metrics for the node's row. The heartbeat thread calls this as well."""
         dispatcher = self._dispatcher
         self.stats.report(
-            broker_care.problems(self._consumer, self._publisher),
+            broker_checks.problems(self._consumer, self._publisher),
             lease=not lease.valid,
             numbers_back=dispatcher is not None and dispatcher.numbers_back,
         )

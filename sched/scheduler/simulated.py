@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any
 
 from rota.sched.node.settings import Settings
-from rota.sched.scheduler import left_signals
+from rota.sched.scheduler import unread_signals
 from rota.sched.scheduler.alerts import check_deadlines
 from rota.sched.scheduler.claims import scheduling_of, watermarks
 from rota.sched.store.common.late_runs import next_check
@@ -80,9 +80,9 @@ class SimulatedScheduler:
 
     def _pass_signals_on(self) -> bool:
         """Starts jobs for the signals that ended jobs have left. Returns whether it has passed on any."""
-        page = _finish(left_signals.scan_page(self._store, self._connection, None))
+        page = _finish(unread_signals.scan_page(self._store, self._connection, None))
         while page.after and not page.passed:
-            page = _finish(left_signals.scan_page(self._store, self._connection, page.after))
+            page = _finish(unread_signals.scan_page(self._store, self._connection, page.after))
         return page.passed
 
     def beat(self) -> None:

@@ -14,7 +14,7 @@ from dataclasses import replace
 
 from rota.sched import watchdog
 from rota.sched.base.errors import RotaError, Unreachable
-from rota.sched.store.first_use import load_all
+from rota.sched.store.lazy_imports import load_all
 from rota.sched.store.protocol import PATIENCE, AsyncStoreConnection, Store
 from rota.sched.store.shared_connections import still_waiting
 from rota.sched.store.timed_lock import TimedLock

@@ -14,7 +14,7 @@ lazy from rota.sched.model.expect import Expected
 lazy from rota.sched.model.job import JobRef, NewJob
 lazy from rota.sched.model.limits import StoredLimit
 lazy from rota.sched.model.limits.admission import HeldGroup, Slot
-lazy from rota.sched.model.limits.held import HeldRun
+lazy from rota.sched.model.limits.held_runs import HeldRun
 lazy from rota.sched.model.limits.pace import LatestStart
 lazy from rota.sched.model.names import Announced, Clash, HandlerRow
 lazy from rota.sched.model.needs import Branch, Edge, Failure, OpenEdge
@@ -26,7 +26,7 @@ lazy from rota.sched.store.common.changes.statements import StoredJob, Target
 lazy from rota.sched.store.common.limits.renew_gates import Progress
 lazy from rota.sched.store.common.needs.waiters import Counted, EdgeKey
 lazy from rota.sched.store.common.overdue import Expecting
-lazy from rota.sched.store.common.sweep_calendars import Cursor
+lazy from rota.sched.store.common.recompute_cursors import Cursor
 lazy from rota.sched.store.table_names import Table
 lazy from rota.sched.store.transaction import Queries, Query, Transaction
 lazy from rota.sched.store.views import Filter, Row, RowKind
@@ -427,13 +427,13 @@ class Statements(Protocol):
     swept_line: str
     """The order key after which this process continues its next sweep."""
 
-    def places_of(self, ids: Sequence[str]) -> Queries[list[LineEntry]]:
+    def line_entries_of(self, ids: Sequence[str]) -> Queries[list[LineEntry]]:
         """As in `OrderKeys`."""
 
     def lock_lines(self, added: Mapping[str, int]) -> Queries[dict[str, int]]:
         """Locks lines in the order of their keys, and adds these numbers to their last positions. Returns the new last positions."""
 
-    def add_places(self, places: Sequence[LineEntry], *, redriven: bool = False) -> Queries[None]:
+    def add_line_entries(self, places: Sequence[LineEntry], *, redriven: bool = False) -> Queries[None]:
         """Stores entries, and notes their lines. Skips jobs that have no row in `job`, or that already have an entry.
 
         redriven: each job has a run instead of a row in `job`. That run then waits until it is first in its line.
@@ -470,7 +470,7 @@ class Statements(Protocol):
     def count_places(self, key: str, above: int, below: int) -> Queries[tuple[int, int, int]]:
         """The number of entries between two positions, up to COUNTED + 1, and their lowest and highest position."""
 
-    def dead_places(self, most: int) -> Queries[list[tuple[LineEntry, int]]]:
+    def dead_line_entries(self, most: int) -> Queries[list[tuple[LineEntry, int]]]:
         """Some entries of dead jobs, each with the last position of its line."""
 
     # For `find_overdue` (`common/overdue.py`).
@@ -739,9 +739,9 @@ class Statements(Protocol):
     def revive_signals(self, ids: Sequence[str]) -> Queries[None]:
         """Lets the unread start signals of these redriven jobs follow their keys again."""
 
-    # For calendars (`common/calendars.py` and `common/sweep_calendars.py`).
+    # For calendars (`common/calendars.py` and `common/recompute_cursors.py`).
 
-    def hold_calendars(self, names: Sequence[str]) -> Queries[list[Any]]:
+    def lock_calendars(self, names: Sequence[str]) -> Queries[list[Any]]:
         """Returns the name and definition of stored calendars. Nobody can delete them until the transaction ends."""
 
     def write_calendar(self, name: str, definition: str) -> Queries[None]:

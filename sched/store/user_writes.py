@@ -41,12 +41,12 @@ class Patience(NamedTuple):
 
     lock: for a lock.
     statement: for each statement, unless the user has set a shorter limit.
-    turn: for the commits of other groups. After a conflict, groups commit one at a time for a while. Otherwise None.
+    commit_lock: for the commits of other groups. After a conflict, groups commit one at a time for a while. Otherwise None.
     """
 
     lock: float
     statement: float
-    turn: float | None = None
+    commit_lock: float | None = None
 
 
 def execute(connection: sa.Connection, write: Write, *more: Write) -> None:

@@ -8,7 +8,7 @@ from typing import Any, Literal, NamedTuple, NotRequired, TypedDict, get_args
 from rota.sched.base.check import Check as Check  # noqa: PLC0414 - stores import it from here
 from rota.sched.model.dead import EXACT, cause_of, numbered
 from rota.sched.model.filters import Selection
-from rota.sched.model.limits.held import waits_for_resume
+from rota.sched.model.limits.held_runs import waits_for_resume
 lazy from rota.sched.model.states import Outcome, State
 
 Row = dict[str, Any]

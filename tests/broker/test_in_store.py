@@ -339,7 +339,7 @@ async def test_parked_messages_are_listed_replayed_and_removed(broker, db):
         await pair.publisher.send(Outgoing(JOBS, MAIL, b"\xff\x00", "odd"))
         await until_async(lambda: got)
         parked.park(pair.publisher, pair.consumer, got[0], "Łódź \x00")
-        await until_async(lambda: not pair.consumer.held)
+        await until_async(lambda: not pair.consumer.unacked)
         async for message, remove in parked.parked(pair.publisher):
             assert (message.id, message.queue, message.reason) == ("odd", MAIL, "Łódź \x00")
             with pytest.raises(Refused, match="another program is reading"):

@@ -217,7 +217,7 @@ def picture(ladder: Ladder, node: RabbitMQ, url: str) -> str:
         [
             f"{len(ladder.arrived)} arrived, {len(ladder.parked)} parked, {len(missing)} are missing",
             f"the first of them: {[(name, round(ladder.waits[name].seconds, 1)) for name in missing[:20]]}",
-            f"connections {connections}, epoch {ladder.consumer.epoch}, held {ladder.consumer.held}",
+            f"connections {connections}, epoch {ladder.consumer.epoch}, held {ladder.consumer.unacked}",
             *(str([queue.get(column) for column in columns]) for queue in queues),
             seen,
             *warnings[-80:],

@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
+from rota.sched.broker.rabbitmq.connection import RabbitConnection
 from rota.sched.broker.rabbitmq.probe import leads_somewhere, probe, supported
-from rota.sched.broker.rabbitmq.reconnecting import RabbitConnection
 from rota.sched.broker.topology import DEAD
 
 from tests.conftest import BOUND

@@ -16,9 +16,9 @@ from rota.sched.broker.conformance import bodies
 from rota.sched.broker.messages import Outgoing, Publish
 from rota.sched.broker.rabbitmq import Publisher, RabbitMQ
 from rota.sched.broker.rabbitmq.channel import Calls
-from rota.sched.broker.rabbitmq.connection import LoginRefused
+from rota.sched.broker.rabbitmq.connection import RabbitConnection
 from rota.sched.broker.rabbitmq.publisher import MAX_BODY
-from rota.sched.broker.rabbitmq.reconnecting import RabbitConnection
+from rota.sched.broker.rabbitmq.wire import LoginRefused
 from rota.sched.broker.topology import DEAD, DELIVERY_LIMIT, JOBS, PARKED, delay_route, rung, work_queue
 
 from tests.conftest import BOUND
@@ -264,10 +264,10 @@ async def test_a_consumer_reconnects_in_a_new_epoch_and_old_acks_are_void(broker
         assert got[1].redelivered
         for settle in (pair.consumer.ack, pair.consumer.nack, pair.consumer.reject):
             assert not settle(got[0])
-        assert pair.consumer.held == 1
+        assert pair.consumer.unacked == 1
         assert pair.consumer.ack(got[1])
         await pair.consumer.cancel()
-        await until_async(lambda: pair.consumer.held == 0)
+        await until_async(lambda: pair.consumer.unacked == 0)
         assert (await pair.publisher.passive("rota.q.mail")).messages == 0
 
 

@@ -10,13 +10,13 @@ from rota import BrokerClient, Unreachable
 from rota.sched.base import stalls
 from rota.sched.broker.conformance import MAIL, bodies
 from rota.sched.broker.messages import Depth, Outgoing, Publish
-from rota.sched.broker.rabbitmq import Consumer, Publisher, publisher, reconnecting
+from rota.sched.broker.rabbitmq import Consumer, Publisher, connection, publisher
 from rota.sched.broker.rabbitmq.channel import Calls
 from rota.sched.broker.rabbitmq.limits import reached
 from rota.sched.broker.rabbitmq.owner import MARK
 from rota.sched.broker.rabbitmq.policies import EFFECTS, matters
 from rota.sched.broker.topology import CONTROL, DEAD, EVENTS, delay_route, rung, work_queue
-from rota.sched.node import broker_care
+from rota.sched.node import broker_checks
 from rota.sched.node.lifecycle import until_first
 from rota.sched.node.settings import Settings
 from rota.sched.scheduler.queue_depths import Depths
@@ -83,13 +83,13 @@ async def test_many_queues_are_spread_over_channels_and_each_delivery_is_settled
             await pair.consumer.consume(work_queue(name), 5, got.append)
             await pair.send(name, name)
         await until_async(lambda: len(got) == 12)
-        assert (consumers_by_channel(pair.consumer), pair.consumer.held) == ([2, 10], 12)
+        assert (consumers_by_channel(pair.consumer), pair.consumer.unacked) == ([2, 10], 12)
         dead, epoch = await pair.collect(DEAD), pair.consumer.epoch
         by_name = dict(zip(bodies(got), got, strict=True))
         assert pair.consumer.reject(by_name.pop("part11"))
         assert pair.consumer.nack(by_name.pop("part10"))
         assert all(map(pair.consumer.ack, by_name.values()))
-        await until_async(lambda: dead and len(got) == 13 and pair.consumer.held == 1)
+        await until_async(lambda: dead and len(got) == 13 and pair.consumer.unacked == 1)
         assert (bodies(dead), bodies(got[12:]), pair.consumer.epoch) == (["part11"], ["part10"], epoch)
         await again(pair.consumer, "530 NOT_ALLOWED - number of channels opened for user 'u' has reached the maximum")
         assert consumers_by_channel(pair.consumer) == [13]
@@ -106,7 +106,7 @@ async def test_a_consumer_that_had_too_many_unacknowledged_messages_stays_below_
         await pair.consumer.resize(MAIL, 40)
 
         async def settled():
-            return pair.consumer.held == 10 and await pair.publisher.passive(MAIL) == Depth(20, 1)
+            return pair.consumer.unacked == 10 and await pair.publisher.passive(MAIL) == Depth(20, 1)
 
         await until_async(settled)
 
@@ -207,7 +207,7 @@ async def test_messages_that_keep_failing_are_a_problem_with_their_place(broker_
 
 
 async def test_a_connection_that_keeps_ending_is_a_problem_while_it_is_up(broker_url, monkeypatch):
-    monkeypatch.setattr(reconnecting, "STABLE", BOUND)
+    monkeypatch.setattr(connection, "STABLE", BOUND)
     async with Pair(broker_url) as pair:
         await again(pair.consumer, "once")
         assert pair.consumer.problems() == {}
@@ -246,7 +246,7 @@ async def test_a_queue_whose_leader_is_silent_is_unknown_and_stays(node, node_ur
 
 
 async def test_subscriptions_and_the_mark_come_back(broker_url, monkeypatch):
-    monkeypatch.setattr(reconnecting, "RENEW_SECONDS", 0.1)
+    monkeypatch.setattr(connection, "RENEW_SECONDS", 0.1)
     heard, consumer = [], Consumer(broker_url, "member")
     async with (
         Pair(broker_url) as pair,
@@ -279,14 +279,14 @@ async def test_subscriptions_and_the_mark_come_back(broker_url, monkeypatch):
 
 
 async def test_each_node_notices_a_consumer_that_has_vanished_without_a_word(broker_url, monkeypatch):
-    monkeypatch.setattr(broker_care, "LATEST", 0.1)
-    monkeypatch.setattr(broker_care, "REST_SECONDS", 0.05)
+    monkeypatch.setattr(broker_checks, "LATEST", 0.1)
+    monkeypatch.setattr(broker_checks, "REST_SECONDS", 0.05)
     async with Pair(broker_url) as pair:
         got = await pair.collect()
         channel, tag, _ = pair.consumer._tags[MAIL]
         await channel.calls.call(channel.calls.raw.basic_cancel, consumer_tag=tag)
         await pair.send("waits")
-        keeping = broker_care.keep_declared(
+        keeping = broker_checks.keep_declared(
             pair.consumer, Settings(), lambda _: pair.consumer.declare_work_queue("mail")
         )
         await until_first(keeping, until_async(lambda: got))

@@ -10,9 +10,9 @@ from rota import Unreachable, UsageError
 from rota.sched.base.urls import parse_broker
 from rota.sched.broker.messages import Outgoing, Publish
 from rota.sched.broker.rabbitmq import Publisher, channel, publisher
-from rota.sched.broker.rabbitmq.connection import LoginRefused, connect
-from rota.sched.broker.rabbitmq.reconnecting import RabbitConnection
-from rota.sched.broker.rabbitmq.service import Dialer, Lost
+from rota.sched.broker.rabbitmq.client_connections import Dialer, Lost
+from rota.sched.broker.rabbitmq.connection import RabbitConnection
+from rota.sched.broker.rabbitmq.wire import LoginRefused, connect
 from rota.sched.broker.topology import CONTROL, PARKED
 from servers import process
 
@@ -95,7 +95,7 @@ async def test_a_connection_with_other_nodes_soon_leaves_one_that_withholds_answ
         message = Outgoing(CONTROL, "", b"", "1", mandatory=False)
         with minority.held():
             with monkeypatch.context() as patch:
-                patch.setattr("rota.sched.broker.rabbitmq.connection.MOVE_ON", 0.2, raising=False)
+                patch.setattr("rota.sched.broker.rabbitmq.wire.MOVE_ON", 0.2, raising=False)
                 async with asyncio.timeout(BOUND):
                     if waits_for == "confirm":
                         assert await connection.send(message) is Publish.UNKNOWN

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.base.masks import mask, mask_text
 from rota.sched.base.urls import HEARTBEAT, parse_broker
-from rota.sched.broker.rabbitmq.connection import parameters
+from rota.sched.broker.rabbitmq.wire import parameters
 from rota.sched.store import open_store
 
 from tests.waiting import BOUND

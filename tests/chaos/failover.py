@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 import psycopg
 from proxy import Proxy
-from rota.sched.store.postgres.connections.waits import Connection, DeadlineError
+from rota.sched.store.postgres.connections.driver_connections import Connection, DeadlineError
 from servers.errors import NotReady
 from servers.patroni import Node, Patroni, url_of
 from servers.process import wait_until

@@ -127,7 +127,7 @@ def test_brk_03_brk_07_a_deleted_queue_is_declared_again_by_its_worker_or_its_sc
 
 @pytest.mark.tier("long")
 def test_brk_04_an_alarm_of_the_broker_delays_ticks_but_loses_none(node, node_url, store_url, tmp_path):
-    """Without `connection.blocked` in `problems` (sched/node/broker_care.py), the status does not show the alarm."""
+    """Without `connection.blocked` in `problems` (sched/node/broker_checks.py), the status does not show the alarm."""
     with fleet_on(store_url, node_url, tmp_path) as fleet:
         fleet.start("scheduler")
         fleet.start("worker")
@@ -160,7 +160,7 @@ def test_brk_04_an_alarm_of_the_broker_delays_ticks_but_loses_none(node, node_ur
 @pytest.mark.tier("long")
 def test_brk_09_a_worker_whose_broker_falls_silent_reports_it_and_reconnects(store_url, broker_url, tmp_path):
     """The connections are half-open: no data passes, and neither side is notified. A heartbeat of 0 would never notice that, so
-    it is rejected (tests/broker/test_urls.py). Without `heartbeat=address.heartbeat` (sched/broker/rabbitmq/connection.py), one
+    it is rejected (tests/broker/test_urls.py). Without `heartbeat=address.heartbeat` (sched/broker/rabbitmq/wire.py), one
     of the two connections needs half a minute to notice it, until a request times out, and the other one a minute.
     """
     with Relay(f"{broker_url}?heartbeat=1") as relay, fleet_on(store_url, broker_url, tmp_path) as fleet:

@@ -9,7 +9,7 @@ from itertools import pairwise
 
 import pika
 import pytest
-from rota.sched.broker.rabbitmq.reconnecting import RabbitConnection
+from rota.sched.broker.rabbitmq.connection import RabbitConnection
 from rota.sched.broker.topology import DEAD, PARKED, STRAY, delay_route, work_queue
 
 from tests.conftest import BOUND

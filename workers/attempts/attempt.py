@@ -16,9 +16,9 @@ from rota.sched.model.inheritance import Inheritance
 from rota.sched.model.limits import Limit, StoredLimit
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.states import SUSPECT_LOSSES
-from rota.workers.attempts.handover import NOTHING
 from rota.workers.attempts.log_buffer import with_log
 from rota.workers.attempts.parts import Execution, Output, StepFacts, WriteState
+from rota.workers.attempts.pending_writes import NOTHING
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.broker.messages import Delivery
 lazy from rota.sched.broker.work import WorkItem

@@ -8,8 +8,8 @@ lazy from contextvars import Context as Variables
 
 from rota.sched.model.attempts import End
 from rota.sched.model.policy import Retry
-from rota.workers.attempts.handover import NOTHING, Pending
 from rota.workers.attempts.log_buffer import LogBuffer, ReadLog
+from rota.workers.attempts.pending_writes import NOTHING, Pending
 lazy from rota.sched.store.transaction import Transaction
 
 Phase = Literal["active", "returned", "raised", "given_up"]

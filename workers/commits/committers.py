@@ -21,7 +21,7 @@ from dataclasses import dataclass
 
 from rota.sched.node.lifecycle import Backoff, until_first
 from rota.sched.store.user_writes import Patience
-from rota.workers.attempts.handover import MOST_BYTES, MOST_WRITES
+from rota.workers.attempts.pending_writes import MOST_BYTES, MOST_WRITES
 from rota.workers.commits.connection_pools import WRITE_CONNECTIONS, Pools
 from rota.workers.commits.group_commit import LOCK_SECONDS, WAIT_SECONDS, Failure, commit, lock_seconds
 lazy from rota.sched.base.ids import RunKey
@@ -106,7 +106,7 @@ class Committers:
             began = time.monotonic()
             lock = SHORTEST_LOCK if failure and failure.contended else IN_GROUP.lock
             for_groups = GROUP_LOCK_SECONDS if began < self._serial_until else None
-            failure = await self._commit(group, IN_GROUP._replace(lock=lock, turn=for_groups))
+            failure = await self._commit(group, IN_GROUP._replace(lock=lock, commit_lock=for_groups))
             if failure is None:
                 backoff.reset()
                 slow = time.monotonic() - began > GROUP_SECONDS

@@ -17,9 +17,9 @@ from typing import Any
 
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Snooze, Suspend
 from rota.sched.store.shared_connections import PerProcess
-from rota.workers.attempts.handover import NOTHING
 from rota.workers.attempts.judge_attempt import cancelled_by, success, verdict_in
-from rota.workers.commits.left_code import outlast
+from rota.workers.attempts.pending_writes import NOTHING
+from rota.workers.commits.wait_for_code import outlast
 lazy from rota.sched.store.transaction import SyncOrAsync
 lazy from rota.workers.attempts.attempt import Attempt
 

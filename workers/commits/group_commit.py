@@ -16,8 +16,8 @@ from rota.sched.base.errors import Unreachable
 from rota.sched.store.common.forbid_commit import drop_if_changed
 from rota.sched.store.transaction import run_now
 from rota.sched.store.user_writes import Patience, Write, WriteFailed
-from rota.workers.attempts.handover import hand_over
 from rota.workers.attempts.judge_attempt import judge
+from rota.workers.attempts.pending_writes import hand_over
 from rota.workers.commits.connection_line import may_wait
 from rota.workers.commits.transaction import superseded
 lazy import sqlalchemy as sa

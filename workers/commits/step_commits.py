@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from rota.sched.store.user_writes import Patience
-from rota.workers.attempts.handover import MOST_BYTES, MOST_WRITES
+from rota.workers.attempts.pending_writes import MOST_BYTES, MOST_WRITES
 from rota.workers.commits.committers import IN_GROUP
 from rota.workers.commits.group_commit import WAIT_SECONDS, Failure, commit, lock_seconds
 from rota.workers.commits.transaction import superseded

@@ -18,8 +18,8 @@ from rota.sched.model.attempts import End
 from rota.sched.store.transaction import Joined, SyncOrAsync, Transaction, run_awaited, run_now
 from rota.sched.store.user_writes import Write, execute_in_order
 from rota.workers.attempts import results
-from rota.workers.attempts.handover import NOTHING, Pending, hand_over
 from rota.workers.attempts.judge_attempt import LINGERED, STILL_OPEN, unsure
+from rota.workers.attempts.pending_writes import NOTHING, Pending, hand_over
 from rota.workers.commits.ended_blocks import WATCH, note_dropped
 from rota.workers.commits.idle_blocks import Traces
 from rota.workers.commits.savepoints import Savepoints

@@ -1,4 +1,4 @@
-"""Records the writes of an attempt (`ctx.write`), and the jobs that follow it (`ctx.follow`). `handover.py` commits them.
+"""Records the writes of an attempt (`ctx.write`), and the jobs that follow it (`ctx.follow`). `pending_writes.py` commits them.
 
 The handler goes on after a call, and may change its objects. So each write gets a copy of its values.
 """
@@ -18,7 +18,7 @@ from rota.sched.base.least_size import least_size
 from rota.sched.base.sizes import FAR
 from rota.sched.model import sql_text
 from rota.sched.store.user_writes import Write
-from rota.workers.attempts.handover import MOST_BYTES, Pending, check_limits
+from rota.workers.attempts.pending_writes import MOST_BYTES, Pending, check_limits
 lazy import sqlalchemy as sa
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.model.job_graph import Known

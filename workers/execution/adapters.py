@@ -7,8 +7,8 @@ from typing import Any
 
 from rota.sched.handlers.exceptions import Suspend
 from rota.sched.store.transaction import Transaction, run_awaited, run_now
-from rota.workers.attempts.handover import NOTHING
 from rota.workers.attempts.judge_attempt import HOPELESS, judge
+from rota.workers.attempts.pending_writes import NOTHING
 from rota.workers.commits.ended_blocks import roll_back
 from rota.workers.concurrency.forks import running_loop
 from rota.workers.concurrency.run_queue import QUEUE

@@ -37,7 +37,7 @@ from rota.sched.store.common.submit import in_batches, undone_if_refused
 from rota.sched.store.transaction import Queries, SyncOrAsync, Transaction, run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
 from rota.workers.attempts import results
-from rota.workers.attempts.handover import MOST_WRITES, Pending
+from rota.workers.attempts.pending_writes import MOST_WRITES, Pending
 from rota.workers.commits import writes
 from rota.workers.commits.transaction import (
     ATTEMPT_LOCK,

@@ -37,7 +37,7 @@ from rota.workers.attempts.judge_attempt import judge
 from rota.workers.attempts.parts import WriteState
 from rota.workers.commits.connection_pools import IDLE_SECONDS, Pools
 from rota.workers.commits.group_commit import end_alone
-from rota.workers.commits.left_code import outlast
+from rota.workers.commits.wait_for_code import outlast
 from rota.workers.concurrency import event_loop, sentry_scopes
 from rota.workers.concurrency.forks import close_in_forks, separate_forks
 from rota.workers.concurrency.left_work import left_by, watch_generators, watch_pools

@@ -4,7 +4,7 @@ The host starts a `Bridge`, an ordinary Rota worker in a process of its own. The
 host over a socket, and stores the outcomes that come back. So leases are renewed even while the host is busy, and the
 bridge needs none of the host's code.
 
-    line.py       the messages between the two
+    messages.py       the messages between the two
     bridge.py     the bridge
     host.py       the host's handle on a bridge, and the attempts in the host's processes
     reports.py    the names of the handlers that report outcomes to the host

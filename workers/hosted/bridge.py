@@ -36,7 +36,7 @@ from rota.sched.store.transaction import transaction
 from rota.workers.concurrency import event_loop
 from rota.workers.concurrency.forks import close_in_forks
 from rota.workers.execution.isolated import Isolated
-from rota.workers.hosted.line import Described, Order, Spec, decode, encode
+from rota.workers.hosted.messages import Described, Order, Spec, decode, encode
 from rota.workers.hosted.reports import REPORTS, is_of_host
 from rota.workers.keep_schedules import ScheduleKeeper
 from rota.workers.service import Worker

@@ -24,11 +24,11 @@ from rota.sched.store.transaction import Transaction, run_now
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import MOST_TRANSACTIONS, Pools
-from rota.workers.commits.left_code import outlast
+from rota.workers.commits.wait_for_code import outlast
 from rota.workers.concurrency.forks import close_in_forks
 from rota.workers.concurrency.left_work import watch_pools
 from rota.workers.execution.context import RunContext
-from rota.workers.hosted.line import Described, Order, Spec, decode, encode
+from rota.workers.hosted.messages import Described, Order, Spec, decode, encode
 lazy from rota.sched.apps.app import App
 lazy from rota.sched.handlers.handler import Handler
 lazy from rota.sched.model.attempts import End

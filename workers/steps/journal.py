@@ -8,9 +8,9 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from rota.sched.base.shell import word
-from rota.sched.model.steps import BY_NAME, CHECKPOINTED, Step, call_name, in_turns
+from rota.sched.model.steps import BY_NAME, CHECKPOINTED, Step, call_name, in_outcome_order
 from rota.workers.commits.transaction import ATTEMPT_LOCK
-from rota.workers.steps import earlier_rows
+from rota.workers.steps import old_versions
 
 UNMET, CANCELLED, GOT = "has called", "has cancelled", "has got the outcome of"
 
@@ -69,7 +69,7 @@ class Journal:
             note = json.loads(str(row.result))
             self.patches |= note.get("patches", {})
             self.deadlines |= {note["deadline"]: str(row.until)} if "deadline" in note else {}
-            self._excused.update(earlier_rows.left_out(note))
+            self._excused.update(old_versions.left_out(note))
             if name == CHECKPOINTED:
                 self.checkpointed = note["up_to"]
             elif name == BY_NAME:
@@ -81,9 +81,9 @@ class Journal:
         # The cancel of these calls came during their commit, so the handler has not got their results.
         cut_off = {(row.call_of, row.number) for row in self.rows.values() if row.is_cancelled}
         rows = [row for row in self.rows.values() if not (cut_off and (row.step_name, row.number) in cut_off)]
-        for row in in_turns(rows):
+        for row in in_outcome_order(rows):
             if row.is_timer:
-                self.ahead.update((key, row._replace(step_name=key)) for key in earlier_rows.keys_of(row))
+                self.ahead.update((key, row._replace(step_name=key)) for key in old_versions.keys_of(row))
             else:
                 self.ahead[row.step_name] = row
         for row in sorted((row for row in rows if row.is_call), key=lambda row: row.number):

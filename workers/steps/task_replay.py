@@ -5,7 +5,7 @@ Then either its work outside the steps is still under way, or a deploy has chang
 
 import time
 
-from rota.workers.steps import earlier_rows, step_parking
+from rota.workers.steps import old_versions, step_parking
 from rota.workers.steps.journal import CANCELLED, Missed
 lazy from rota.sched.model.steps import Step
 lazy from rota.workers.concurrency.run_queue import Timer
@@ -95,7 +95,7 @@ class Replay:
     def _timer_of(self, row: Step) -> Timer | None:
         """The pending timer for a stored one. If that has cancelled a call, a deploy may have changed its length."""
         timers = self._queue.timers
-        timer = timers.get(row.step_name) or earlier_rows.timer_of(row, timers.values())
+        timer = timers.get(row.step_name) or old_versions.timer_of(row, timers.values())
         if timer is None and self._uncancelled(row.seen_at):
             place = row.step_name.split()[:2]
             alike = [timers[key] for key in timers if key.split()[:2] == place and key not in self._journal.ahead]

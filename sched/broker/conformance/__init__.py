@@ -118,7 +118,7 @@ async def test_a_rejected_delivery_becomes_a_dead_letter_with_its_reason(pair: P
     got, dead = await pair.collect(ack=False), await pair.collect(DEAD)
     await pair.send("bad")
     await until(lambda: got)
-    assert pair.consumer.held == 1
+    assert pair.consumer.unacked == 1
     assert pair.consumer.reject(got[0])
     assert not pair.consumer.ack(got[0]), "it is already settled"
     await until(lambda: dead)
@@ -136,7 +136,7 @@ async def test_a_nacked_delivery_is_redelivered(pair: Pair) -> None:
     await until(lambda: len(got) == 2)
     assert got[1].redelivered
     assert pair.consumer.ack(got[1])
-    await until(lambda: pair.consumer.held == 0)
+    await until(lambda: pair.consumer.unacked == 0)
 
 
 @_pair

@@ -136,7 +136,7 @@ class StoreConsumer(InStoreConnection):
     # The methods of `protocol.Consumer`.
 
     @property
-    def held(self) -> int:
+    def unacked(self) -> int:
         return len(self._open_deliveries)
 
     async def consume(self, queue: str, prefetch: int, on_message: OnMessage) -> None:

@@ -9,7 +9,7 @@ from pika import exceptions, spec
 from rota.sched.base.durations import rough_text
 from rota.sched.base.errors import RotaError, Unreachable
 from rota.sched.broker.messages import PROBE, Got, Publish
-from rota.sched.broker.rabbitmq.connection import Wire, describe, guarded
+from rota.sched.broker.rabbitmq.wire import Wire, describe, guarded
 lazy from pika.channel import Channel
 
 CALL_TIMEOUT = 30.0

@@ -1,271 +1,303 @@
-"""An AMQP connection on top of pika's asyncio adapter.
+"""A broker connection that reconnects automatically.
 
-An exception in a callback would make pika close the whole connection. So callbacks are wrapped in `guarded`.
+After each connect, `RabbitConnection` checks that the vhost belongs to this process's store (`owner.py`), calls `on_up`
+to declare the topology, opens its channels, and serves until the connection ends. Then it starts again. If a channel in
+use closes, it closes the whole connection.
 """
 
 import asyncio
 import logging
-import ssl
-import uuid
-from collections.abc import Callable
+import time
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
-from typing import Any
+from typing import Any, NoReturn
 
-import pika
-from pika import exceptions, spec
-from pika.adapters.asyncio_connection import AsyncioConnection
-from rota.sched.base.errors import Unreachable
+from rota.sched.base.chance import CHANCE
+from rota.sched.base.durations import duration_text
+from rota.sched.base.errors import NotFound, RotaError, Unreachable
+from rota.sched.base.urls import parse_broker
+from rota.sched.broker.parked import oldest_first, other_reader
+from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
+from rota.sched.broker.rabbitmq.declare import Declarer
 from rota.sched.broker.rabbitmq.limits import LimitReached, reached
-from rota.sched.broker.rabbitmq.namespace import Namespace
-from rota.sched.watchdog import Watch
-lazy from rota.sched.base.urls import BrokerAddress, Tls
-
-# Lets a message through even if pika cannot decode its headers, such as tables that nest more than 32 deep.
-# Any sender can set such headers. pika would discard the message, so a command would vanish without an answer, and it would close
-# the connection of `rota parked`. A command is complete without its headers, so Rota drops only those.
-
-
-def tolerate_odd_headers() -> None:
-    """Makes pika decode the properties of all messages in this process with `_Properties`."""
-    spec.props[spec.BasicProperties.INDEX] = _Properties
-
-
-class _Properties(spec.BasicProperties):
-    def decode(self, encoded: bytes, offset: int = 0) -> spec.BasicProperties:
-        try:
-            return super().decode(encoded, offset)
-        except Exception:  # noqa: BLE001 - pika passes on any exception that a value causes
-            return super().decode(_without_headers(encoded[offset:]))
-
-
-def _without_headers(encoded: bytes) -> bytes:
-    """Removes the table of headers from encoded properties. At most two short strings precede it (AMQP 0-9-1, 4.2.6.1)."""
-    flags = int.from_bytes(encoded[:2])
-    start = 2
-    for flag in (spec.BasicProperties.FLAG_CONTENT_TYPE, spec.BasicProperties.FLAG_CONTENT_ENCODING):
-        if flags & flag:
-            start += 1 + encoded[start]
-    end = start + 4 + int.from_bytes(encoded[start : start + 4])
-    rest: int = flags & ~spec.BasicProperties.FLAG_HEADERS
-    return rest.to_bytes(2) + encoded[2:start] + encoded[end:]
-
+from rota.sched.broker.rabbitmq.owner import ForeignVhost, claim, server_id
+from rota.sched.broker.rabbitmq.wire import CLOSE_TIMEOUT, LoginRefused, Wire, connect, guarded
+from rota.sched.broker.topology import Topology, shared_topology, work_topology
+lazy from rota.sched.broker.messages import Depth, Got
+lazy from rota.sched.broker.protocol import OnUp
 
 log = logging.getLogger(__name__)
 
-CLOSE_TIMEOUT = 5.0
-"""The time limit for the closing handshake, in seconds. After that, the socket is dropped."""
-MOVE_ON = 15.0
-"""The longest wait for an answer or a confirm, in seconds, if the URL has other hosts to try.
+BACKOFF_FIRST = 0.1
+BACKOFF_LAST = 10.0
+"""The limits of the pause between attempts, in seconds.
 
-With Khepri, RabbitMQ's newer metadata store, a node on the minority side of a network partition keeps its connections
-and sends heartbeats. But requests to that node block.
+The pause doubles after each attempt, and is multiplied by a random factor from 0.5 to 1.
 """
+STABLE = 5.0
+"""A connection that lasts for this many seconds resets the backoff."""
+FIRST_ATTEMPT = 5.0
+"""The longest time that `start` without `wait` waits for the first attempt to connect to one host, in seconds."""
+RENEW_SECONDS = 30.0
+"""The time between two calls of `_renew`."""
+_FINAL = (LoginRefused, ForeignVhost)
+"""Errors that persist until someone corrects their cause."""
 
 
-def patience(address: BrokerAddress, seconds: float) -> float:
-    """Returns the time limit `seconds`, capped at MOVE_ON if the URL has another node that could answer instead."""
-    return min(seconds, MOVE_ON) if address.others else seconds
+class RabbitConnection:
+    """An AMQP connection that stays up until it is closed. Use it only in the event loop in which `start` was called.
 
+    on_up: is awaited after each connect, and can declare the topology. If it raises, another attempt follows.
 
-class LoginRefused(Unreachable):
-    """The broker has rejected the login or the vhost. A retry cannot succeed until someone corrects the cause."""
+    Raises UsageError if the URL is invalid. The methods of `BrokerConnection` raise Unreachable while the
+    connection is down.
+    """
 
+    def __init__(self, url: str, name: str, *, namespace: str = "", on_up: OnUp | None = None) -> None:
+        self.address = parse_broker(url, namespace)
+        self.login = self.address.user
+        self.name = name
+        self.up = False
+        self.blocked = False
+        self.trouble: str | None = "not started"
+        self.server = ""
+        """The product and version of the broker, such as `RabbitMQ 3.10.8`."""
+        self._on_up = on_up
+        self._store: str | None = None
+        self._wire: Wire | None = None
+        self._next_node = 0
+        self._task: asyncio.Task[None] | None = None
+        self._error: Exception | None = None
+        self._news = asyncio.Event()
+        self._declarer: Declarer | None = None
+        self._declaring = asyncio.Lock()
+        self._up_at: float | None = None
+        self._brief: list[Exception] = []
+        """The errors that ended the last two connections, if each ended within STABLE seconds of coming up."""
 
-def guarded[**P](callback: Callable[P, None], on_error: Callable[[], None] | None = None) -> Callable[P, None]:
-    """Wraps a callback for pika. If the callback raises, this logs the exception and calls `on_error`."""
+    async def start(self, wait: float | None = None, *, store: str | None = None) -> None:
+        """Starts to connect, and waits for the first attempt. Call this only once.
 
-    def call(*args: P.args, **kwargs: P.kwargs) -> None:
-        try:
-            callback(*args, **kwargs)
-        except Exception:
-            log.exception("a callback of the broker connection failed")
-            if on_error is not None:
-                on_error()
-
-    return call
-
-
-class Wire(AsyncioConnection):
-    """An AMQP connection. `connect` creates it. Use it only in the event loop in which it was created."""
-
-    def __init__(self, parameters: pika.ConnectionParameters, names: Namespace, **callbacks: Any) -> None:
-        self.names = names
-        self._loop = asyncio.get_running_loop()
-        self.lost: asyncio.Future[str] = self._loop.create_future()
-        """Completes when the connection has ended. Its result is the reason, as readable text."""
-        self.reason: str | None = None
-        self.node = 0
-        """The index of this connection's host among the hosts of the URL."""
-        self.patience: Callable[[float], float] = float
-        """Takes a time limit, and returns the possibly shorter one for this connection. See the function `patience`."""
-        self.id = uuid.uuid4()
-        self.keeps_order = False
-        """Makes `end` drop the socket, so that the broker requeues all deliveries in their order.
-
-        A regular close first cancels the consumers. RabbitMQ then requeues the deliveries in transit ahead of the earlier ones.
+        wait: the longest time to wait, in seconds. After that, this closes the connection and raises Unreachable.
+        store: the id of the store to which the vhost has to belong. If the first attempt finds that it belongs to
+            another store, this closes the connection and raises ForeignVhost. Later attempts only report it in
+            `foreign`.
         """
-        self._aborted = False
-        self.watch: Watch | None = None
-        super().__init__(parameters, custom_ioloop=self._loop, **callbacks)
-
-    def expect_heartbeats(self, name: str, seconds: float) -> None:
-        """Makes Rota's watchdog thread drop the connection if it stays silent beyond `seconds`, the heartbeat time."""
-        cut = partial(self.abort, "the broker's heartbeats are missing")
-        self.watch = watch = Watch(f"connection '{name}' to RabbitMQ", None, cut, self._loop, seconds)
-        watch.socket = getattr(self._transport, "_sock", None)
-        self.lost.add_done_callback(lambda _: watch.heard())
-        watch.waits()
-
-    def _on_data_available(self, data_in: bytes) -> None:
-        if self.watch is not None and not self.lost.done():
-            self.watch.heard()
-            self.watch.waits()
-        super()._on_data_available(data_in)
-
-    def abort(self, reason: str) -> None:
-        """Drops the socket without a handshake. The future `lost` completes soon after."""
-        if not (self.is_closed or self.lost.done() or self._aborted):
-            self._aborted = True  # pika fails if `_terminate_stream` is called twice
-            self._terminate_stream(exceptions.StreamLostError(reason))  # `close` would wait for the broker
-
-    def end(self, reason: str) -> None:
-        """Stops all deliveries at once, and closes the connection. If the broker does not answer, it drops the socket."""
-        if self.is_open and self.keeps_order:
-            self.reason = self.reason or reason
-            self.abort(reason)
-        elif self.is_open:
-            self.reason = reason
-            self.close()
-            self._loop.call_later(CLOSE_TIMEOUT, self.abort, reason)
-        elif not self.is_closing:
-            self.abort(reason)
-
-    async def shut(self) -> None:
-        """Closes the connection and waits for its end, with a time limit. If it is cancelled, it drops the socket."""
-        self.end("closed")
+        self._store, self.trouble = store, "still connecting for the first time"
+        if (pika := logging.getLogger("pika")).level == logging.NOTSET:
+            pika.setLevel(logging.CRITICAL)  # pika logs each failed attempt several times, and `_run` logs it once
+        self._task = asyncio.create_task(self._run(), name=f"broker connection {self.name}")
         try:
-            await asyncio.wait([self.lost], timeout=CLOSE_TIMEOUT + 1)
+            async with asyncio.timeout(
+                FIRST_ATTEMPT + len(self.address.others) * self.address.open_timeout if wait is None else wait
+            ):
+                await self._first_attempt(until_up=wait is not None)
+        except TimeoutError:
+            if wait is not None:
+                reason = self.trouble
+                await self.close()
+                raise Unreachable(f"the broker was not ready within {duration_text(wait)}: {reason}") from None
+        except _FINAL:
+            await self.close()
+            raise
+
+    async def _first_attempt(self, *, until_up: bool) -> None:
+        while not self.up and (until_up or not (self._wire or self._error)):
+            await self._news.wait()
+            self._news.clear()
+            if isinstance(self._error, _FINAL if until_up else ForeignVhost):
+                raise self._error
+
+    async def close(self) -> None:
+        """Closes the connection within a time limit. Sends all data that was written before."""
+        task, self._task = self._task, None
+        if task is not None:
+            task.cancel()
+            await asyncio.wait([task])
+        self.trouble = "closed"
+
+    async def declare(self, topology: Topology | None = None) -> list[str]:
+        """Declares a topology, and returns the differences. Objects that exist with other arguments are not changed."""
+        async with self._declare() as declarer:
+            return await declarer.declare(topology or shared_topology())
+
+    async def declare_work_queue(self, queue: str) -> str | None:
+        return next(iter(await self.declare(work_topology(queue))), None)
+
+    async def remove(self, queues: Sequence[str]) -> list[str]:
+        async with self._declare() as declarer:
+            return [queue for queue in queues if await declarer.remove(queue)]
+
+    async def first(self, queue: str, most: int | None) -> AsyncGenerator[tuple[Got, Callable[[], None]]]:
+        async with self._only_reader(queue) as calls:
+            found: list[Got] = []
+            try:
+                # Count twice, because RabbitMQ may still be putting back the messages of the previous reader.
+                for _ in range(2 if most is None else 1):
+                    depth = await self.passive(queue) if most is None else None
+                    end = most or len(found) + (depth.messages if depth else 0)
+                    while len(found) < end and (got := await calls.get(queue)):
+                        found.append(got)
+            except ChannelGone as gone:
+                raise NotFound(f"the queue {queue} cannot be read: {gone}") from gone
+            for got in oldest_first(found):  # RabbitMQ has put back those of earlier readers in any order
+                removed: set[int] = set()
+                try:
+                    yield got, partial(removed.add, got.tag)
+                finally:
+                    if removed:
+                        await calls.remove(queue, got.tag)
+
+    @asynccontextmanager
+    async def _only_reader(self, queue: str) -> AsyncIterator[Calls]:
+        """Opens a channel to read a queue. Raises Refused if another connection does, because a reader hides the messages.
+
+        An exclusive queue is the lock. If a limit or the user's rights forbid that queue, the reader goes on without it.
+        """
+        with closing(await Calls.open(self.wire)) as lock, closing(await Calls.open(self.wire)) as calls:
+            try:
+                await lock.call(lock.raw.queue_declare, queue=f"{queue}:reader", exclusive=True)
+            except ChannelGone as gone:
+                if gone.reply_code == 405:
+                    raise other_reader(self.wire.names.outward(queue)) from gone
+            try:
+                yield calls
+            finally:
+                calls.close()
+                with suppress(RotaError):
+                    await lock.call(lock.raw.queue_delete, queue=f"{queue}:reader")
+
+    async def passive(self, queue: str) -> Depth | None:
+        async with self._declare() as declarer:
+            return await declarer.patient_depth(queue)
+
+    async def depths(self, queues: Sequence[str]) -> list[Depth | None]:
+        async with self._declare() as declarer:
+            return [await declarer.depth(queue) for queue in queues]
+
+    async def server_id(self, expected: str | None) -> str | None:
+        async with self._declare() as declarer:
+            return await server_id(declarer, expected)
+
+    @asynccontextmanager
+    async def _declare(self) -> AsyncIterator[Declarer]:
+        """Lends the declarer of the connection to one task at a time. Raises Unreachable."""
+        async with self._declaring:
+            if (declarer := self._declarer) is None:
+                raise self._not_connected()
+            try:
+                yield declarer
+            except BaseException:
+                declarer.close()  # otherwise the next task could get the error of a request that is still unanswered
+                raise
+
+    def problems(self) -> dict[str, str]:
+        """Reports a connection that keeps dropping as down, even if it is up at this moment.
+
+        Also reports if the broker has refused something because of a limit, such as the most queues or connections.
+        """
+        found, error, declarer, brief = {}, self._error, self._declarer, self._brief
+        if len(brief) > 1 and time.monotonic() - (self._up_at or 0.0) < STABLE:
+            error = brief[-1]
+            found["broker"] = f"it keeps losing its connection: {error}"
+        for reason in declarer.refused.copy().values() if declarer else ():
+            found["broker_limit"] = reason
+        return found | ({"broker_limit": str(error)} if isinstance(error, LimitReached) else {})
+
+    @property
+    def foreign(self) -> ForeignVhost | None:
+        return self._error if isinstance(self._error, ForeignVhost) else None
+
+    @property
+    def wire(self) -> Wire:
+        """The open connection. Raises Unreachable if there is none."""
+        if self._wire is None or not self._wire.is_open:
+            raise self._not_connected()
+        return self._wire
+
+    def _not_connected(self) -> Unreachable:
+        return Unreachable(f"the broker {self.address.masked} is not connected: {self.trouble}")
+
+    async def _run(self) -> None:
+        loop, failures = asyncio.get_running_loop(), 0
+        while True:
+            began = loop.time()
+            try:
+                await self._live()
+            except Exception as failure:
+                if isinstance(error := reached(failure) or failure, LimitReached):
+                    self._adapt(error)
+                if self._up_at is not None:
+                    self._brief = [*self._brief[-1:], error] if time.monotonic() - self._up_at < STABLE else []
+                    self._up_at = None
+                if not isinstance(error, RotaError):
+                    log.exception("setting up the broker connection %s failed", self.name)
+                elif str(error) != self.trouble:
+                    log.warning("broker connection %s is down: %s", self.name, error)
+                self._error, self.trouble = error, str(error)
+            self._news.set()
+            failures = 0 if loop.time() - began > STABLE else failures + 1
+            longest = BACKOFF_LAST if isinstance(self._error, _FINAL) else BACKOFF_FIRST * 2.0 ** min(failures, 10)
+            await asyncio.sleep(min(BACKOFF_LAST, longest) * CHANCE.uniform(0.5, 1))
+
+    async def _live(self) -> NoReturn:
+        """Opens one connection and serves until it ends. Raises the reason for its end."""
+        wire = await connect(self.address, self.name, self._next_node)
+        self._next_node = wire.node + 1  # if this connection ends, try another node first
+        try:
+            declarer = Declarer(wire)
+            if self._store is not None:
+                await claim(declarer, self.address, self._store)
+            wire.add_on_connection_blocked_callback(guarded(self._on_blocked))
+            wire.add_on_connection_unblocked_callback(guarded(self._on_unblocked))
+            self._wire, self._declarer = wire, declarer
+            if not isinstance(self._error, LimitReached):  # the same limit may refuse one of the next steps
+                self._error = None
+            properties = wire.server_properties or {}  # pika forgets them if the connection has just been lost
+            self.server = " ".join(str(properties.get(name)) for name in ("product", "version"))
+            self._news.set()
+            if self._on_up is not None:
+                await self._on_up()
+            await self._open(wire)
+            self.up, self.trouble, self._error, self._up_at = True, None, None, time.monotonic()
+            self._news.set()
+            log.info("broker connection %s is up (%s)", self.name, self.server)
+            while not wire.lost.done():  # awaiting the future directly would cancel it together with this task
+                await asyncio.wait([wire.lost], timeout=RENEW_SECONDS)
+                if wire.is_open:
+                    await self._renew()
+        except Unreachable:
+            if wire.is_closing or wire.is_closed:  # the call may have failed only because the connection ended
+                await asyncio.wait([wire.lost], timeout=CLOSE_TIMEOUT)
+                if wire.lost.done() and (limit := reached(wire.lost.result())):
+                    raise limit from None
+            raise
         finally:
-            if not self.lost.done():
-                self.abort("closed")
-                await asyncio.wait([self.lost], timeout=1.0)
+            self._wire, self._declarer, self.up, self.blocked = None, None, False, False
+            self._detach()
+            await wire.shut()
+        raise Unreachable(wire.lost.result())
 
+    async def _open(self, wire: Wire) -> None:
+        """Opens the channels of a subclass."""
 
-async def connect(address: BrokerAddress, name: str, first: int = 0) -> Wire:
-    """Connects to the first host that accepts the connection, starting with the host at index `first`.
+    async def _renew(self) -> None:
+        """Called periodically to declare this connection's own objects again. If it raises, `_run` reconnects."""
 
-    `name` identifies it in RabbitMQ's management tools. Raises LoginRefused if the broker rejects the user, password or vhost,
-    LimitReached if it has too many connections, and Unreachable for any other failure or a timeout.
-    """
-    failures: list[Unreachable] = []
-    for number, node in enumerate(address.nodes(first), first):
-        try:
-            wire = await _connect(node, name)
-        except Unreachable as error:
-            failures.append(error)
-        else:
-            wire.node = number % (len(address.others) + 1)
-            wire.patience = partial(patience, address)
-            return wire
-    # A node that is starting or stopping can look as if it refused the login, so a refusal counts only if no node accepts.
-    telling = (error for kind in (LimitReached, LoginRefused) for error in failures if isinstance(error, kind))
-    raise next(telling, failures[-1])
+    def _adapt(self, error: LimitReached) -> None:
+        """Called when a limit of the broker has ended a connection, so that a subclass keeps the next one within it."""
 
+    def _detach(self) -> None:
+        """Releases everything that belongs to the connection that has ended.
 
-async def _connect(address: BrokerAddress, name: str) -> Wire:
-    tolerate_odd_headers()
-    opened: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        Called even if `_open` was never called.
+        """
 
-    def end(_: Any, error: BaseException | None) -> None:
-        if not opened.done():
-            opened.set_exception(_unreachable(address, error))
-        if not wire.lost.done():
-            wire.lost.set_result(wire.reason or describe(error))
+    def _on_blocked(self, _: Any, frame: Any) -> None:
+        self.blocked = True
+        log.warning("the broker blocks connection %s: %s", self.name, frame.method.reason)
 
-    wire: Wire = Wire(
-        parameters(address, name),
-        Namespace(address.namespace),
-        on_open_callback=lambda _: None if opened.done() else opened.set_result(None),
-        on_open_error_callback=guarded(end),
-        on_close_callback=guarded(end),
-    )
-    try:
-        async with asyncio.timeout(address.open_timeout + 1):
-            await opened
-    except TimeoutError:
-        wire.abort("opening took too long")
-        raise Unreachable(f"the broker {address.masked} did not answer in time") from None
-    except asyncio.CancelledError:
-        await wire.shut()
-        raise
-    wire.expect_heartbeats(name, address.heartbeat)
-    return wire
-
-
-def describe(error: BaseException | None) -> str:
-    """Describes why a connection or channel has closed, for people."""
-    if isinstance(error, (exceptions.ConnectionClosed, exceptions.ChannelClosed)):
-        return f"{error.reply_code} {error.reply_text}"
-    return str(error) or type(error).__name__
-
-
-def _unreachable(address: BrokerAddress, error: BaseException | None) -> Unreachable:
-    refused = (
-        exceptions.ProbableAuthenticationError,
-        exceptions.ProbableAccessDeniedError,
-        exceptions.AuthenticationError,
-    )
-    if limit := reached(_root_cause(error)):
-        return limit
-    if isinstance(error, refused):
-        return LoginRefused(
-            f"the broker {address.masked} rejects user {address.user!r} or vhost {address.vhost!r}: "
-            f"{describe(error)}. Check ROTA_BROKER and the broker's users, vhosts and permissions"
-        )
-    return Unreachable(
-        f"the broker {address.masked} cannot be reached: {_root_cause(error)}. Is it running, and is this its address?"
-    )
-
-
-def _root_cause(error: BaseException | None) -> str:
-    """Describes the original error. Pika wraps the socket's error several times, and its own text is a repr of reprs."""
-    inner = getattr(error, "exceptions", None) or [getattr(error, "exception", None), *getattr(error, "args", ())]
-    deeper = [each for each in inner if isinstance(each, BaseException)]
-    return describe(error) if isinstance(error, OSError) or not deeper else _root_cause(deeper[-1])
-
-
-def parameters(address: BrokerAddress, name: str) -> pika.ConnectionParameters:
-    """Returns pika's parameters for an address.
-
-    For amqps, it reads the certificate files, and raises Unreachable if that fails.
-    """
-    return pika.ConnectionParameters(
-        host=address.host,
-        port=address.port,
-        virtual_host=address.vhost,
-        credentials=pika.PlainCredentials(address.user, address.password),
-        heartbeat=address.heartbeat,
-        socket_timeout=address.connect_timeout,
-        stack_timeout=address.open_timeout,
-        connection_attempts=1,
-        # A larger message would close the connection each time that it arrives, and so block its queue.
-        max_inbound_message_body_size=pika.ConnectionParameters.MAX_INBOUND_MESSAGE_BODY_SIZE_LIMIT,
-        client_properties={"connection_name": name, "product": "Rota"},
-        ssl_options=None
-        if address.tls is None
-        else pika.SSLOptions(tls_context(address, address.tls), address.tls.server_name or address.host),
-    )
-
-
-def tls_context(address: BrokerAddress, tls: Tls) -> ssl.SSLContext:
-    """Returns the TLS context for connections to a broker. Raises Unreachable if a certificate file cannot be read."""
-    try:
-        context = ssl.create_default_context(cafile=tls.ca_file)
-        if tls.cert_file:
-            context.load_cert_chain(tls.cert_file, tls.key_file, tls.key_password)
-    except OSError as error:
-        raise Unreachable(f"the certificate files of {address.masked} cannot be read: {error}") from error
-    if not tls.verify:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-    return context
+    def _on_unblocked(self, *_: Any) -> None:
+        self.blocked = False
+        log.info("the broker has unblocked connection %s", self.name)

@@ -28,16 +28,16 @@ from rota.sched.broker.protocol import MOST_UNACKED, OnMessage, OnUp
 from rota.sched.broker.rabbitmq import limits
 from rota.sched.broker.rabbitmq.acks import AckWindow
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
-from rota.sched.broker.rabbitmq.connection import CLOSE_TIMEOUT, Wire, guarded
+from rota.sched.broker.rabbitmq.connection import RabbitConnection
 from rota.sched.broker.rabbitmq.owner import claim
-from rota.sched.broker.rabbitmq.reconnecting import RabbitConnection
+from rota.sched.broker.rabbitmq.wire import CLOSE_TIMEOUT, Wire, guarded
 from rota.sched.broker.topology import CONTROL, Topology
 
 log = logging.getLogger(__name__)
 
 PER_CHANNEL = 10
 """The most consumers on one channel, until an error from the broker reveals its actual limit."""
-TURN_SECONDS = 0.5
+STAND_BY_SECONDS = 0.5
 """The time between two checks whether a queue of `consume_alone` has become free."""
 _BOUND = {"x-max-length": 10_000}
 _TAGS = 2**48
@@ -103,7 +103,7 @@ class Consumer(RabbitConnection):
         self._yields_until = 0.0
 
     @property
-    def held(self) -> int:
+    def unacked(self) -> int:
         return sum(len(channel.window) for channel in self._channels)
 
     async def consume(self, queue: str, prefetch: int, on_message: OnMessage) -> None:
@@ -124,7 +124,7 @@ class Consumer(RabbitConnection):
 
     def hand_over(self, delivery: Delivery) -> None:
         if channel := self._channel_of(delivery):
-            self._yields_until = time.monotonic() + 3 * TURN_SECONDS
+            self._yields_until = time.monotonic() + 3 * STAND_BY_SECONDS
             self._channels, self.epoch = [], self.epoch + 1
             channel.calls.wire.end(f"it has handed {delivery.queue} over")
 
@@ -315,7 +315,7 @@ class Consumer(RabbitConnection):
 
     async def _stand_by(self) -> None:
         while True:
-            await asyncio.sleep(TURN_SECONDS)
+            await asyncio.sleep(STAND_BY_SECONDS)
             for queue in [name for name, each in self._queues.items() if each.alone and name not in self._tags]:
                 try:
                     await self._begin(queue)

@@ -19,7 +19,7 @@ from rota.sched.broker.messages import Depth
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
 from rota.sched.broker.rabbitmq.limits import QUEUES, reached
 from rota.sched.broker.topology import Binding, Exchange, Part, Queue, Topology, Unbinding
-lazy from rota.sched.broker.rabbitmq.connection import Wire
+lazy from rota.sched.broker.rabbitmq.wire import Wire
 
 SILENT_SECONDS = 0.2
 """A depth of zero messages and zero consumers counts as unknown if the answer took at least this long.

@@ -22,7 +22,7 @@ from rota.sched.broker.rabbitmq.channel import ChannelGone
 from rota.sched.broker.rabbitmq.declare import Declarer
 from rota.sched.broker.rabbitmq.limits import QUEUES, reached
 lazy from rota.sched.base.urls import BrokerAddress
-lazy from rota.sched.broker.rabbitmq.connection import Wire
+lazy from rota.sched.broker.rabbitmq.wire import Wire
 
 MARK = "rota.store"
 _OWNER = re.compile(r"current is .*?([0-9a-f]{8}-[0-9a-f-]{27})")

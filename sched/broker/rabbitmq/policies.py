@@ -11,8 +11,8 @@ from urllib.parse import SplitResult, quote, unquote, urlsplit
 
 from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.base.masks import mask
-from rota.sched.broker.rabbitmq.connection import tls_context
 from rota.sched.broker.rabbitmq.namespace import Namespace
+from rota.sched.broker.rabbitmq.wire import tls_context
 from rota.sched.broker.topology import DELIVERY_LIMIT, OWN
 lazy from rota.sched.base.urls import BrokerAddress
 

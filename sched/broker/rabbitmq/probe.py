@@ -18,7 +18,7 @@ from rota.sched.broker.messages import Publish
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
 from rota.sched.broker.rabbitmq.namespace import Namespace
 from rota.sched.broker.topology import DELAY_PREFIX, WORK_PREFIX
-lazy from rota.sched.broker.rabbitmq.reconnecting import RabbitConnection
+lazy from rota.sched.broker.rabbitmq.connection import RabbitConnection
 
 
 def supported(connection: RabbitConnection) -> bool:

@@ -21,9 +21,9 @@ from rota.sched.broker import protocol
 from rota.sched.broker.messages import PROBE, Outgoing, Publish, notify
 from rota.sched.broker.rabbitmq.channel import Calls
 from rota.sched.broker.rabbitmq.confirms import Confirms
-from rota.sched.broker.rabbitmq.connection import Wire, guarded
+from rota.sched.broker.rabbitmq.connection import RabbitConnection
 from rota.sched.broker.rabbitmq.namespace import Namespace
-from rota.sched.broker.rabbitmq.reconnecting import RabbitConnection
+from rota.sched.broker.rabbitmq.wire import Wire, guarded
 from rota.sched.broker.topology import DELAY_PREFIX, EXCHANGES, JOBS
 lazy from rota.sched.broker.protocol import OnUp
 

@@ -15,8 +15,8 @@ from rota.sched.base.tracing import to_headers
 from rota.sched.base.urls import BrokerAddress, parse_broker
 from rota.sched.broker.choice import need_amqp
 from rota.sched.broker.messages import Outgoing, Publish
+from rota.sched.broker.rabbitmq.client_connections import Denied, Dialer, Lost, Missing, Session
 from rota.sched.broker.rabbitmq.namespace import Namespace
-from rota.sched.broker.rabbitmq.service import Denied, Dialer, Lost, Missing, Session
 from rota.sched.broker.topology import COMMAND_QUEUE, SUBMIT
 from rota.sched.gateway.client import requests
 from rota.sched.gateway.client.events import EventFilter, Events

@@ -11,8 +11,8 @@ from typing import Any, Self
 
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.errors import NotFound, Refused, RotaError, Unreachable, UsageError
+from rota.sched.broker.rabbitmq.client_connections import Denied, Dialer, Lost, Missing, Session
 from rota.sched.broker.rabbitmq.namespace import Namespace
-from rota.sched.broker.rabbitmq.service import Denied, Dialer, Lost, Missing, Session
 from rota.sched.broker.topology import EVENTS, OWN, Queue, event_keys, event_queue
 from rota.sched.gateway import schemas
 from rota.sched.node.lifecycle import Backoff

@@ -33,7 +33,7 @@ class Cause(NamedTuple):
     why: str
 
 
-NEXT = Cause("next", of_key=False, why="its turn comes next")
+NEXT = Cause("next", of_key=False, why="it starts next")
 
 
 class Gauge:

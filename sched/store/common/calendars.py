@@ -75,7 +75,7 @@ def bound_and_locked(store: Store, schedule: Schedule) -> Queries[Schedule]:
 
 def locked_calendar(store: Store, name: str) -> Queries[Calendar]:
     """Reads a calendar, and keeps others from deleting it until the transaction ends. Raises UsageError if there is none."""
-    return (yield from _found(store, name, (yield from store.hold_calendars([name]))))
+    return (yield from _found(store, name, (yield from store.lock_calendars([name]))))
 
 
 def _using(store: Store, schedule: Schedule, rows: Sequence[Any]) -> Queries[Schedule]:
@@ -99,7 +99,7 @@ def with_calendars(store: Store, jobs: Sequence[NewJob]) -> Queries[Sequence[New
     ready: dict[When, When] = {}
     for name, schedule in sorted(named, key=itemgetter(0)):
         if name not in rows:
-            rows[name] = yield from store.hold_calendars([name])
+            rows[name] = yield from store.lock_calendars([name])
         if schedule not in ready:
             ready[schedule] = yield from _using(store, schedule, rows[name])
     return [job._replace(when=ready.get(job.when, job.when)) for job in jobs]
@@ -114,7 +114,7 @@ def stored_bound(store: Store, value: Any) -> Queries[Schedule | None]:
     schedule = stored_schedule(value)
     if schedule is None or (name := schedule.own_calendar) is None:
         return schedule
-    calendar = _by_name((yield from store.hold_calendars([name]))).get(name)
+    calendar = _by_name((yield from store.lock_calendars([name]))).get(name)
     return None if calendar is None else schedule.using(calendar)
 
 
@@ -132,7 +132,7 @@ def one_calendar(store: Store, name: str) -> Queries[Calendar]:
 
 
 def write_calendar(store: Store, calendar: Calendar) -> Queries[bool]:
-    """Stores a calendar, and returns whether that has changed anything. `sweep_calendars.py` then moves its ticks."""
+    """Stores a calendar, and returns whether that has changed anything. `recompute_cursors.py` then moves its ticks."""
     check_own_name(calendar.name)
     if (yield from read_calendars(store, [calendar.name])).get(calendar.name) == calendar:
         return False

@@ -180,9 +180,9 @@ def _refuse_waiting_for_itself(
             "the call would wait for itself, because a child needs this job or one that waits for it, or has the job key of such a job: "
             "give the child another job key, or submit it with ctx.follow"
         )
-    entries = (yield from store.places_of(known)) if known else ()
+    entries = (yield from store.line_entries_of(known)) if known else ()
     keys = {each.order_key for each in (*new, *entries)} - {None}
-    for entry in (yield from store.places_of(sorted(waiting))) if keys else ():
+    for entry in (yield from store.line_entries_of(sorted(waiting))) if keys else ():
         if entry.order_key in keys:
             raise Refused(
                 f"the call would wait for itself, because a child has the order key {entry.order_key!r} of job {entry.job_id}, which "

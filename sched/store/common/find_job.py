@@ -11,7 +11,7 @@ from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import id_range, key_or_run, short, split_run
 from rota.sched.model.hosted_tasks import MOST_TWINS, name_of, task_of
 from rota.sched.model.inheritance import INHERITANCE
-from rota.sched.model.limits.held import is_paused
+from rota.sched.model.limits.held_runs import is_paused
 from rota.sched.model.needs import OPEN
 from rota.sched.model.paused import at_resume, is_stopped
 from rota.sched.store.common.job_calendars import with_calendars

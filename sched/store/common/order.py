@@ -39,7 +39,7 @@ def reserve_places(store: Store, jobs: Sequence[NewJob]) -> Queries[list[LineEnt
         store, [LineEntry(job.id, str(job.order_key), 0, job.release_on_dead) for job in ordered]
     )
     continued = [job.continues for job in ordered if job.continues]
-    running = {entry.job_id: entry for entry in (yield from store.places_of(continued))} if continued else {}
+    running = {entry.job_id: entry for entry in (yield from store.line_entries_of(continued))} if continued else {}
     return [
         before._replace(job_id=job.id, position=before.position + 1, died=False)
         if (before := running.get(job.continues or ""))
@@ -90,9 +90,9 @@ def refuse_later_members(
     """
     ids = sorted(stored)
     may_wait = any(job.order_key for job in new) or (
-        ids and ((yield from store.places_of(ids)) or (yield from store.with_edges(ids)))
+        ids and ((yield from store.line_entries_of(ids)) or (yield from store.with_edges(ids)))
     )
-    for entry in (yield from store.places_of(sorted(waiters))) if may_wait else ():
+    for entry in (yield from store.line_entries_of(sorted(waiters))) if may_wait else ():
         raise Refused(
             f"job {entry.job_id} needs this batch and has order key {entry.order_key!r}, so an added member that has an order key, "
             "or that already waits for other jobs, could close a cycle: use ctx.follow for that job, or leave out its order_key"
@@ -104,7 +104,7 @@ def refuse_later_members(
 
 def is_ahead(store: Store, job_id: str, other: str) -> Queries[bool]:
     """Whether both jobs are in the same line, and `job_id` is ahead of `other`."""
-    entries = {entry.job_id: entry for entry in (yield from store.places_of([job_id, other]))}
+    entries = {entry.job_id: entry for entry in (yield from store.line_entries_of([job_id, other]))}
     mine, its = entries.get(job_id), entries.get(other)
     return bool(mine and its and mine.order_key == its.order_key and mine.position < its.position)
 
@@ -125,7 +125,7 @@ def after_redrive(store: Store, keys: Mapping[str, str]) -> Queries[None]:
         if entry.job_id in needed and (waiter := (yield from store.lock_first_waiter(entry.order_key))):
             *_, before = yield from store.count_places(entry.order_key, 0, waiter)
             position = max(before + 1, waiter - GAP // 2)
-        yield from store.add_places([entry._replace(position=position)], redriven=True)
+        yield from store.add_line_entries([entry._replace(position=position)], redriven=True)
 
 
 # Sweeps.
@@ -162,7 +162,7 @@ def sweep_lines(store: Store) -> Queries[None]:
 @transaction(reads=True, use_indexes=True)
 def place_in_line(store: Store, job_id: str) -> Queries[Row | None]:
     """A job's position in its line, for the field `order` that `Client.get` returns (`JobView`)."""
-    for entry in (yield from store.places_of([job_id])):
+    for entry in (yield from store.line_entries_of([job_id])):
         for first in (yield from store.first_jobs([entry.order_key])):
             return {
                 "order_key": entry.order_key,
@@ -176,7 +176,7 @@ def place_in_line(store: Store, job_id: str) -> Queries[Row | None]:
 
 def blocked_lines(store: Store) -> Queries[Row]:
     """The lines that a dead job blocks, for the field `blocked_keys` of the status (`StatusView`)."""
-    dead = yield from store.dead_places(COUNTED + 1)
+    dead = yield from store.dead_line_entries(COUNTED + 1)
     longest = sorted(dead, key=lambda each: (each[0].position - each[1], each[0].order_key))[:LISTED]
     listed: list[Row] = []
     for entry, _ in longest:

@@ -65,7 +65,7 @@ def _submit(
         for submit in submits:
             answers += yield from submit.queries()
         if lines:
-            yield from lines.add_places(entries)
+            yield from lines.add_line_entries(entries)
         if ordered is jobs:
             return answers
         by_id = {job.id: answer for job, answer in zip(ordered, answers, strict=True)}

@@ -31,6 +31,7 @@ from rota.sched.store.conformance.events import *
 from rota.sched.store.conformance.held import *
 from rota.sched.store.conformance.limits import *
 from rota.sched.store.conformance.mailboxes import *
+from rota.sched.store.conformance.many_limit_keys import *
 from rota.sched.store.conformance.names import *
 from rota.sched.store.conformance.nodes import *
 from rota.sched.store.conformance.old_workers import *
@@ -46,6 +47,5 @@ from rota.sched.store.conformance.steps import *
 from rota.sched.store.conformance.submit import *
 from rota.sched.store.conformance.tenant_keys import *
 from rota.sched.store.conformance.testbed import *
-from rota.sched.store.conformance.turns import *
 from rota.sched.store.conformance.upsert import *
 from rota.sched.store.conformance.urgent import *

@@ -13,7 +13,7 @@ from rota.sched.base.ids import RunKey, check_name
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import direct_url, shown, split_url
 from rota.sched.store.common.forbid_commit import causes
-from rota.sched.store.first_use import method, static
+from rota.sched.store.lazy_imports import method, static
 from rota.sched.store.postgres.base import Base
 from rota.sched.store.postgres.connections.connection import AsyncPostgresConnection, PostgresConnection, driving
 from rota.sched.store.postgres.connections.direct import ListenConnection, check_direct
@@ -43,7 +43,7 @@ lazy from rota.sched.store.postgres.jobs.changes import wake_at_commit
 lazy from rota.sched.store.postgres.limits import admission, held, limits, rates
 lazy from rota.sched.store.postgres.migrate import upgrade, upgrade_sql
 lazy from rota.sched.store.postgres.reading import doctor, lists, names
-lazy from rota.sched.store.postgres.runs import begin_and_end, claim, earlier, receipts, redrive, urgent
+lazy from rota.sched.store.postgres.runs import begin_and_end, claim, overtaking, receipts, redrive, urgent
 lazy from rota.sched.store.postgres.schedules import apply, backfill, calendars, fire_schedules
 lazy from rota.sched.store.postgres.search_path import keep_search_path, search_path_checks
 lazy from rota.sched.store.postgres.steps import start_signals, steps, streams
@@ -284,8 +284,8 @@ class PostgresStore(Base):
     give_key_back = static(lambda: on_conflict.give_key_back)
 
     lock_lines = static(lambda: order.lock_lines)
-    add_places = static(lambda: order.add_places)
-    places_of = static(lambda: order.places_of)
+    add_line_entries = static(lambda: order.add_line_entries)
+    line_entries_of = static(lambda: order.line_entries_of)
     revive_places = static(lambda: order.revive_places)
     lock_first_waiter = static(lambda: order.lock_first_waiter)
     leave_lines = static(lambda: order.leave_lines)
@@ -294,7 +294,7 @@ class PostgresStore(Base):
     first_jobs = static(lambda: order.first_jobs)
     drop_lines = static(lambda: order.drop_lines)
     count_places = static(lambda: order.count_places)
-    dead_places = static(lambda: order.dead_places)
+    dead_line_entries = static(lambda: order.dead_line_entries)
 
     read_receipt = static(lambda: receipts.read_receipt)
     keep_receipts = static(lambda: receipts.keep_receipts)
@@ -460,7 +460,7 @@ class PostgresStore(Base):
     holds = static(lambda: begin_and_end.holds)
     compare = static(lambda: begin_and_end.compare)
 
-    earlier_runs = static(lambda: earlier.earlier_runs)
+    earlier_runs = static(lambda: overtaking.earlier_runs)
 
     give_turns = static(lambda: claim.give_turns)
     probe = static(lambda: claim.probe)
@@ -509,7 +509,7 @@ class PostgresStore(Base):
     def policy_field(name: str) -> str:
         return f"cast(policy -> '{name}' as text)"
 
-    hold_calendars = static(lambda: calendars.hold_calendars)
+    lock_calendars = static(lambda: calendars.lock_calendars)
     write_calendar = static(lambda: calendars.write_calendar)
     used_calendars = static(lambda: calendars.used_calendars)
     cursors_of = static(lambda: calendars.cursors_of)

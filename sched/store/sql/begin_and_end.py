@@ -12,9 +12,9 @@ from rota.sched.model.limits.groups import gates_in
 from rota.sched.model.limits.hours import has_hours, shut_out
 from rota.sched.model.limits.pace import MOMENT, LatestStart, costs_of, pace, rates_of
 from rota.sched.model.run import Run, pause_without_handler, unknown_to_worker, with_limits
+from rota.sched.model.start_rules import CHECKED_AGAIN
 from rota.sched.model.states import SUSPECT_LOSSES, is_idle, states_that
 from rota.sched.model.urgent import PRIORITIES
-from rota.sched.model.ways import CHECKED_AGAIN
 from rota.sched.store.common.limits.hours import with_hours
 from rota.sched.store.common.needs.graph import cancel_children
 from rota.sched.store.sql import tables as t

@@ -7,7 +7,7 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.base.errors import NotMigrated, UsageError
-from rota.sched.store.common.lent import lent
+from rota.sched.store.common.wrap_driver import lent
 from rota.sched.store.common.wrong_connection import (
     other_database,
     warn_of_other_store,

@@ -1,4 +1,4 @@
-"""Statements for calendars in the SQL store (`sched/store/common/calendars.py` and `sweep_calendars.py`)."""
+"""Statements for calendars in the SQL store (`sched/store/common/calendars.py` and `recompute_cursors.py`)."""
 
 from collections.abc import Sequence
 from datetime import datetime
@@ -7,7 +7,7 @@ from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
-from rota.sched.store.common.sweep_calendars import Cursor
+from rota.sched.store.common.recompute_cursors import Cursor
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, in_portions, insert_missing, locking
 from rota.sched.store.sql.drivers import MYSQL
@@ -21,7 +21,7 @@ _LOCK_FREE = locking(_CURSORS.where(_j.id.in_(KEYS)), t.job, skip_locked=True)
 _MOVED = ("scheduled_for", "next_run_at", "zone_data")
 
 
-def hold_calendars(names: Sequence[str]) -> Queries[list[Any]]:
+def lock_calendars(names: Sequence[str]) -> Queries[list[Any]]:
     """In MariaDB and MySQL, this lock makes a change of the calendar wait, too. Schedulers read it without a lock."""
     return in_portions(_HOLD, names)
 

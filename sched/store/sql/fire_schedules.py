@@ -93,7 +93,7 @@ def apply(store: Base, ticks: TickPlan, node: int | None) -> Queries[tuple[list[
         for own, *_ in (yield Query(_OWN, {"job": job_id})):
             cancelled += (yield from cancel_runs(store, job_id, replaced_by(at), now, own, running=True))[0]
     yield from cancel_children(store, {job_id for job_id, _ in ticks.replaced}, running=True)
-    for job_id in ticks.yielding:
+    for job_id in ticks.promoting:
         for (tick,) in (yield Query(_FIRST_HELD, {"job": job_id})):
             first = yield from store.lock_free_runs(_r.job_id == job_id, _r.scheduled_for == tick)
             yield from store.write(run._replace(promoted_at=now) for run in first if run.state == "held")

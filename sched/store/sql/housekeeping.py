@@ -10,7 +10,7 @@ from rota.sched.model.job import HISTORY_SECONDS, KEY_RECHECK_SECONDS
 from rota.sched.store.common.late_lists import forget_late
 from rota.sched.store.common.limits.pauses import forget_pause_of_all
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
-from rota.sched.store.common.sweep_calendars import sweep_all
+from rota.sched.store.common.recompute_cursors import sweep_all
 from rota.sched.store.sql import mailboxes, run_starts, steps, streams
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import Delete, portions

@@ -103,7 +103,7 @@ def lock_lines(store: Base, added: Mapping[str, int]) -> Queries[dict[str, int]]
     return lasts
 
 
-def add_places(store: Base, places: Sequence[LineEntry], *, redriven: bool = False) -> Queries[None]:
+def add_line_entries(store: Base, places: Sequence[LineEntry], *, redriven: bool = False) -> Queries[None]:
     ids = [entry.job_id for entry in places]
     if redriven:
         yield from in_portions(
@@ -116,13 +116,13 @@ def add_places(store: Base, places: Sequence[LineEntry], *, redriven: bool = Fal
         if store.dialect in MYSQL:
             yield from insert_missing(t.order_place, [entry._asdict() for entry in places])
         else:
-            placed = {entry.job_id for entry in (yield from places_of(ids))}
+            placed = {entry.job_id for entry in (yield from line_entries_of(ids))}
             if new := [entry._asdict() for entry in places if entry.job_id not in placed]:
                 yield Query(sa.insert(t.order_place), new)
         yield from note_lines({entry.order_key for entry in places})
 
 
-def places_of(ids: Sequence[str]) -> Queries[list[LineEntry]]:
+def line_entries_of(ids: Sequence[str]) -> Queries[list[LineEntry]]:
     return [LineEntry(*row) for row in (yield from in_portions(_PLACES, ids))]
 
 
@@ -232,7 +232,7 @@ def count_places(key: str, above: int, below: int) -> Queries[tuple[int, int, in
     return (len(lowest), lowest[0][0], highest[-1][0]) if lowest else (0, 0, 0)
 
 
-def dead_places(most: int) -> Queries[list[tuple[LineEntry, int]]]:
+def dead_line_entries(most: int) -> Queries[list[tuple[LineEntry, int]]]:
     dead = sa.select(*_PLACE, _l.last).join(t.order_line, _l.order_key == _p.order_key).where(_p.died == sa.true())
     return [(LineEntry(*entry), last) for *entry, last in (yield Query(dead.limit(most)))]
 

@@ -11,7 +11,7 @@ from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
 from rota.sched.store.common.changes import carry_out
-from rota.sched.store.first_use import method, static
+from rota.sched.store.lazy_imports import method, static
 from rota.sched.store.protocol import PATIENCE, Scheduling
 from rota.sched.store.sql import (
     gap_locks,
@@ -305,8 +305,8 @@ class SqlStore(Base):
     give_key_back = method(lambda: on_conflict.give_key_back)
 
     lock_lines = method(lambda: order.lock_lines)
-    add_places = method(lambda: order.add_places)
-    places_of = static(lambda: order.places_of)
+    add_line_entries = method(lambda: order.add_line_entries)
+    line_entries_of = static(lambda: order.line_entries_of)
     revive_places = static(lambda: order.revive_places)
     lock_first_waiter = static(lambda: order.lock_first_waiter)
     after_ends = static(lambda: order.after_ends)
@@ -316,7 +316,7 @@ class SqlStore(Base):
     first_jobs = static(lambda: order.first_jobs)
     drop_lines = static(lambda: order.drop_lines)
     count_places = static(lambda: order.count_places)
-    dead_places = static(lambda: order.dead_places)
+    dead_line_entries = static(lambda: order.dead_line_entries)
 
     read_receipt = static(lambda: receipts.read_receipt)
     keep_receipts = method(lambda: receipts.keep_receipts)
@@ -519,7 +519,7 @@ class SqlStore(Base):
     def policy_field(name: str) -> str:
         return f"case when json_valid(policy) then json_extract(policy, '$.{name}') end"
 
-    hold_calendars = static(lambda: calendars.hold_calendars)
+    lock_calendars = static(lambda: calendars.lock_calendars)
     write_calendar = method(lambda: calendars.write_calendar)
     used_calendars = static(lambda: calendars.used_calendars)
     cursors_of = static(lambda: calendars.cursors_of)

@@ -32,7 +32,7 @@ from rota.sched.base.tracing import following
 from rota.sched.base.urls import parse_broker
 from rota.sched.broker.messages import Publish
 from rota.sched.broker.rabbitmq import Publisher
-from rota.sched.broker.rabbitmq.service import Dialer, Session
+from rota.sched.broker.rabbitmq.client_connections import Dialer, Session
 from rota.sched.broker.topology import COMMAND_QUEUE, SUBMIT, Exchange, Queue, shared_topology
 from rota.sched.gateway import events
 from rota.sched.gateway.client import requests as client_requests
@@ -483,7 +483,7 @@ async def test_a_client_leaves_a_node_that_confirms_nothing_even_if_its_requests
             url = broker_url.replace(f":{port}/", f":{minority.port},127.0.0.1:{port}/")
             async with client_of(f"{url}?heartbeat=600&connection_timeout=60000") as client:
                 await client.submit(CALL, key="first")
-                monkeypatch.setattr("rota.sched.broker.rabbitmq.connection.MOVE_ON", 2.0, raising=False)
+                monkeypatch.setattr("rota.sched.broker.rabbitmq.wire.MOVE_ON", 2.0, raising=False)
                 client._timeout = 1.0
                 with minority.held():
                     await until_async(stored)

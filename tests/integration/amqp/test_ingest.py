@@ -77,15 +77,15 @@ async def answer(service):
 
 
 @contextlib.asynccontextmanager
-async def scheduler(store_url, broker_url, connection=None, longest_hold=600.0):
+async def scheduler(store_url, broker_url, connection=None, longest_unacked=600.0):
     """The parts of a scheduler that consume commands and dead letters."""
     store = open_store(store_url)
     connection = connection or store.async_connection("commands")
     publisher = Publisher(broker_url, "test publish")
     publisher._on_up = publisher.declare
     consumer = Consumer(broker_url, "test consume")
-    ingest = Ingest(store, connection, consumer, publisher, longest_hold=longest_hold)
-    collector = Collector(store, connection, consumer, publisher, longest_hold=longest_hold)
+    ingest = Ingest(store, connection, consumer, publisher, longest_unacked=longest_unacked)
+    collector = Collector(store, connection, consumer, publisher, longest_unacked=longest_unacked)
     await publisher.start(BOUND)
     await ingest.start()
     await collector.start()
@@ -300,7 +300,7 @@ async def test_each_hostile_command_is_rejected_and_the_others_are_answered(stor
         }
         for _ in HOSTILE:
             assert (await parked(service))[0].headers["x-rota-error"]
-        await until_async(lambda: consumer.held == 0, "all to be settled")
+        await until_async(lambda: consumer.unacked == 0, "all to be settled")
         assert ingest.received == 3 * len(HOSTILE) + 1  # each was delivered once
 
 
@@ -377,7 +377,7 @@ async def test_a_parked_command_has_no_plain_secret_and_cannot_be_replayed(
         connection.run(store.announce([HandlerRow("log_in", "crm", "crm", log_in.schema)], []))
     async with scheduler(store_url, broker_url) as (ingest, _, consumer):
         service.publish(command("correct horse"), kind=kind, message_id="m1", reply=False)
-        await until_async(lambda: ingest.received and not consumer.held, "the parking")
+        await until_async(lambda: ingest.received and not consumer.unacked, "the parking")
         ((message, _),) = [each async for each in parked_messages(ingest._publisher)]
         assert (json.loads(message.text), "correct horse" in message.reason) == (command("***"), False)
         with pytest.raises(Refused, match="has to encrypt them"):
@@ -427,7 +427,7 @@ async def test_a_scheduler_that_cannot_reach_the_store_hands_the_commands_over_i
         async def run(self, txn):
             if self.failed:
                 return await self.connection.run(txn)
-            await until_async(lambda: consumer.held == 60, "the later commands")
+            await until_async(lambda: consumer.unacked == 60, "the later commands")
             self.failed = True
             raise Unreachable("down")
 
@@ -467,14 +467,14 @@ async def test_an_answer_to_a_deleted_queue_does_not_affect_other_commands(store
         service.publish(submit(), message_id="m1", reply_to="amq.gen-gone")
         service.publish(submit(), message_id="m2")
         assert (await answer(service))[1]["ok"]
-        await until_async(lambda: consumer.held == 0, "both acked")
+        await until_async(lambda: consumer.unacked == 0, "both acked")
 
 
 async def test_a_burst_with_repeated_keys_stores_one_job_for_each_key(store, store_url, broker_url, service):
     async with scheduler(store_url, broker_url) as (ingest, _, consumer):
         for n in range(300):
             service.publish(submit(), message_id=f"m{n % 100}", reply=False)
-        await until_async(lambda: ingest.received == 300 and consumer.held == 0, "all settled")
+        await until_async(lambda: ingest.received == 300 and consumer.unacked == 0, "all settled")
         assert rows(store_url, "select count(*) from rota.job") == [(100,)]
 
 
@@ -621,10 +621,10 @@ async def test_commands_return_to_their_queue_during_a_long_outage_of_the_store(
     store, store_url, broker_url, service, monkeypatch, caplog
 ):
     """Otherwise, the broker would close the channel, because it limits how long a delivery may stay unacked."""
-    monkeypatch.setattr("rota.sched.broker.rabbitmq.consumer.TURN_SECONDS", 0.05)
+    monkeypatch.setattr("rota.sched.broker.rabbitmq.consumer.STAND_BY_SECONDS", 0.05)
     connection = Flaky(store.async_connection("flaky"))
     connection.failures = ["before"] * 8
-    async with scheduler(store_url, broker_url, connection, longest_hold=0.4) as (ingest, _, _):
+    async with scheduler(store_url, broker_url, connection, longest_unacked=0.4) as (ingest, _, _):
         service.publish(submit(), message_id="m1")
         assert (await answer(service))[1]["ok"]
         assert ingest.received > 2
@@ -665,7 +665,7 @@ async def test_a_run_is_dispatched_again_if_the_broker_dead_lettered_its_message
         dead_letter(
             service, encode(d) if d.dispatch > 0 else encode(d).replace(b'"dispatch":0', b'"dispatch":999'), reason
         )
-        await until_async(lambda: collector.received == 1 and consumer.held == 0, "settled")
+        await until_async(lambda: collector.received == 1 and consumer.unacked == 0, "settled")
         assert rows(store_url, rows_ready) == [(ready,)]
 
 
@@ -674,7 +674,7 @@ async def test_each_run_of_a_dead_lettered_bundle_is_dispatched_again(store, sto
     d = await a_waiting_run(store, store_url)
     async with scheduler(store_url, broker_url) as (_, collector, consumer):
         dead_letter(service, encode(d._replace(dispatch=d.dispatch + 1), d), "expired")
-        await until_async(lambda: collector.received == 1 and consumer.held == 0, "settled")
+        await until_async(lambda: collector.received == 1 and consumer.unacked == 0, "settled")
         assert rows(store_url, "select count(*) from rota.run where ready_at is not null") == [(1,)]
 
 

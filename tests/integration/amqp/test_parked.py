@@ -95,7 +95,7 @@ async def test_parked_messages_are_listed_replayed_and_dropped(store_url, broker
         assert "start a worker" in await rota("replay", "77", code=1)
         assert await rota("drop", "--reason", "JSON", "--json") == [{"id": "m2", "done": "dropped"}]
         assert [row["id"] for row in await rota("list", "--json")] == [three["id"], "77"]
-        await until_async(lambda: consumer.held == 0, "all to be settled")
+        await until_async(lambda: consumer.unacked == 0, "all to be settled")
         assert (await rota("drop", "--all")).count("dropped") == 2
         assert await rota("drop", "--all") == "no parked message matches\n"
         assert await rota("list", "--json") == []

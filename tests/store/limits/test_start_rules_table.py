@@ -13,7 +13,7 @@ from rota.sched.client.explain.live import stuck_before
 from rota.sched.model.attempts import End
 from rota.sched.model.job import Call
 from rota.sched.model.limits import PauseLimit, SetLimit
-from rota.sched.model.ways import WAYS, Rule
+from rota.sched.model.start_rules import WAYS, Rule
 from rota.sched.store.transaction import transaction
 from rota.sched.timing.schedule import after, every
 

@@ -79,7 +79,7 @@ def with_order_key(store, queue, key, job):
         yield Query(f"update rota.{table} set order_key = %s where queue = %s", [key, queue])
     for table in () if store.dialect == "postgresql" else (tables.job, tables.run):
         yield Query(table.update().where(table.c.queue == queue).values(order_key=key))
-    yield from store.add_places([LineEntry(job, key, 1)])
+    yield from store.add_line_entries([LineEntry(job, key, 1)])
 
 
 def end(cluster, kind, text, reason=None, backfill=None, awaits=None, **fields):

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import sqlalchemy as sa
 from rota import App, Call, Client, Conflict, NotFound, UsageError, cron, every, rrule
-from rota.sched.store.common import sweep_calendars
+from rota.sched.store.common import recompute_cursors
 from rota.sched.store.common.calendars import write_calendar
 from rota.sched.store.transaction import transaction
 from rota.sched.timing import calendars
@@ -79,7 +79,7 @@ def test_a_client_stores_lists_and_deletes_calendars(client):
 
 @on_every_store
 def test_a_change_moves_exactly_the_ticks_on_its_days(place, client, monkeypatch):
-    monkeypatch.setattr(sweep_calendars, "BATCH", 2)
+    monkeypatch.setattr(recompute_cursors, "BATCH", 2)
     client.set_calendar("other")
     whens = [payday(), payday(jitter="1h", tz="Europe/Berlin"), payday(roll="next"), payday(roll="skip")]
     whens += [payday(calendar="other"), cron("0 17 15 * *", calendar="factory", roll="next", start=START)]

@@ -19,7 +19,7 @@ from rota.sched.store.postgres.fragments.arrays import array
 from rota.sched.store.postgres.jobs import needs, order
 from rota.sched.store.postgres.limits import admission, limits
 from rota.sched.store.postgres.reading import lists
-from rota.sched.store.postgres.runs import begin_and_end, earlier, urgent
+from rota.sched.store.postgres.runs import begin_and_end, overtaking, urgent
 from rota.sched.store.postgres.runs.claim import POLL, PROBE, READY, URGENT_READY, claim_text
 from rota.sched.store.postgres.schedules import fire_schedules
 from rota.sched.store.postgres.upkeep import clock_changes, housekeeping
@@ -334,7 +334,7 @@ def test_the_statements_for_urgent_jobs_read_few_rows_of_a_flood(cluster, analyz
         claim_text(limits=True, urgent=True): lanes,
         URGENT_READY: lanes,
         fire_schedules.URGENT: lanes,
-        earlier.EARLIER: asked,
+        overtaking.EARLIER: asked,
         admission.GROUPS_IN: {"gates": [gates], "most": 2},
     }
     for sql, params in statements.items():

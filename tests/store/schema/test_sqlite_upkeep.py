@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import sqlalchemy as sa
 from rota import cron
-from rota.cli.one_process import recover
+from rota.cli.local_broker_recovery import recover
 from rota.cli.render.status import picture
 from rota.sched.model.attempts import End
 from rota.sched.store.conformance.sql import SqlTestbed, cluster  # noqa: F401 - a fixture

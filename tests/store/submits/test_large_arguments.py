@@ -13,7 +13,7 @@ from rota.sched.model.attempts import End
 from rota.sched.model.job import Call
 from rota.sched.model.request import new_jobs
 from rota.sched.store.common.submit import in_batches
-from rota.workers.attempts.handover import Pending
+from rota.workers.attempts.pending_writes import Pending
 from rota.workers.commits.writes import of_jobs
 from rota.workers.simulated import SimulatedWorker
 

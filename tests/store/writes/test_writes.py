@@ -16,7 +16,7 @@ from rota.sched.model.attempts import End
 from rota.sched.store.transaction import run_awaited
 from rota.sched.store.user_writes import Patience
 from rota.testing import Sandbox
-from rota.workers.attempts import handover
+from rota.workers.attempts import pending_writes
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits import committers, group_commit
@@ -361,9 +361,9 @@ async def test_a_default_in_python_sees_the_context_variables_of_its_run(worker,
         ((sa.update(Payment).where(Payment.amount > 0), [{"id": 1, "cents": 2}]), "by primary key"),
         ((sa.update(Payment), [{"id": 1, "cents": 2}]), "all rows of Payment"),
         ((None,), "cannot take a NoneType"),
-        ((INSERT, [{"id": 1}] * (handover.MOST_WRITES + 1)), r"1001 writes.*ctx\.transaction\(\)"),
-        ((INSERT, {"id": "é" * (handover.MOST_BYTES // 2)}), r"bytes of writes.*ctx\.transaction\(\)"),
-        ((CHARGE.insert().values(id=["x" * handover.MOST_BYTES]),), "bytes of writes"),
+        ((INSERT, [{"id": 1}] * (pending_writes.MOST_WRITES + 1)), r"1001 writes.*ctx\.transaction\(\)"),
+        ((INSERT, {"id": "é" * (pending_writes.MOST_BYTES // 2)}), r"bytes of writes.*ctx\.transaction\(\)"),
+        ((CHARGE.insert().values(id=["x" * pending_writes.MOST_BYTES]),), "bytes of writes"),
     ],
 )
 async def test_a_write_that_is_refused_leaves_nothing_pending(worker, arguments, message):

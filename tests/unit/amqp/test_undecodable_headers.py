@@ -4,7 +4,7 @@ import struct
 
 import pytest
 from pika import frame, spec
-from rota.sched.broker.rabbitmq.connection import tolerate_odd_headers
+from rota.sched.broker.rabbitmq.wire import tolerate_odd_headers
 
 ODD = {
     "an unknown type": b"?",

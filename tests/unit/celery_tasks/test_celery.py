@@ -1289,7 +1289,7 @@ def test_a_write_commits_with_any_number_of_tasks_or_with_none(celery, start, mo
         if end == "ignore":
             raise Ignore
 
-    monkeypatch.setattr("rota.workers.attempts.handover.MOST_WRITES", 3)
+    monkeypatch.setattr("rota.workers.attempts.pending_writes.MOST_WRITES", 3)
     box = start()
     with box.transaction() as connection:
         connection.execute(text("create table charge (id int primary key)"))

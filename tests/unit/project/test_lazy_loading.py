@@ -5,18 +5,18 @@ import sys
 from unittest import mock
 
 import pytest
-from rota.sched.store import first_use
+from rota.sched.store import lazy_imports
 from rota.sched.store.postgres.store import PostgresStore
 from rota.sched.store.sql import needs
 
 
 @pytest.fixture
 def owner(monkeypatch):
-    monkeypatch.setattr(first_use, "_methods", [])
+    monkeypatch.setattr(lazy_imports, "_methods", [])
 
     class Owner:
-        unfit = first_use.static(lambda: needs.unfit)
-        lock_edges = first_use.method(lambda: needs.lock_edges)
+        unfit = lazy_imports.static(lambda: needs.unfit)
+        lock_edges = lazy_imports.method(lambda: needs.lock_edges)
 
     return Owner
 
@@ -42,8 +42,10 @@ def test_a_patch_of_the_class_ends(owner):
 
 
 def test_no_placeholder_is_left_in_a_member():
-    first_use.load_all()
-    assert [name for name, value in vars(PostgresStore).items() if type(value).__module__ == first_use.__name__] == []
+    lazy_imports.load_all()
+    assert [
+        name for name, value in vars(PostgresStore).items() if type(value).__module__ == lazy_imports.__name__
+    ] == []
 
 
 def test_a_submit_imports_no_part_of_a_scheduler():

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from rota.sched.base.ids import new_job_id
-from rota.sched.timing import load as timing
-from rota.sched.timing.load import MINUTES, Planned, firing, load
+from rota.sched.timing import forecast as timing
+from rota.sched.timing.forecast import MINUTES, Planned, firing, load
 from rota.sched.timing.schedule import cron, every, rrule
 from rota.sched.timing.ticks import fires, next_tick
 

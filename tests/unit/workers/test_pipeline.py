@@ -139,7 +139,7 @@ async def test_a_run_that_hangs_shows_its_stack_and_its_log_while_others_wait_fo
     error = describe(1, TimeoutError(), trace="in wait_for_the_bank")
     pipeline._judge([(attempt, attempt.end("retry", error=error), None)])
     await until_async(lambda: attempt.progress)
-    pipeline.held.take()
+    pipeline.deferred.take()
     run = {"state": "running", "errors": None, "progress": json.loads(attempt.progress) | {"at": "now"}}
     (shown,) = _with_progress(run)["errors"]
     assert (shown["traceback"], shown["log"][-1]["message"]) == ("in wait_for_the_bank", "dialling 2999")
@@ -491,8 +491,8 @@ async def test_a_run_released_after_its_message_was_replaced_is_published_again_
     """The replacement is delayed for minutes, and the original is acknowledged and cannot be returned."""
     bench = Bench()
     bench.run(bench.attempt)
-    bench.pipeline.messages.replace_old(bench.pipeline.running.values(), bench.pipeline.settings.longest_hold)
-    bench.pipeline.messages.replace_old(bench.pipeline.running.values(), bench.pipeline.settings.longest_hold)
+    bench.pipeline.messages.replace_old(bench.pipeline.running.values(), bench.pipeline.settings.longest_unacked)
+    bench.pipeline.messages.replace_old(bench.pipeline.running.values(), bench.pipeline.settings.longest_unacked)
     bench.publisher.answer(Publish.CONFIRMED)
     await bench.end("release")
     assert bench.consumer.settled == ["ack"]

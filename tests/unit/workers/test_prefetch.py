@@ -43,7 +43,7 @@ class Bench:
     """A Prefetch with a recording consumer and a fake pipeline."""
 
     def __init__(self):
-        self.calls, self.held = [], 0
+        self.calls, self.unacked = [], 0
         self.lease = SimpleNamespace(valid=True, left=9.0)
         self.pipeline = SimpleNamespace(
             waiting=0,

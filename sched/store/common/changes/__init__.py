@@ -12,7 +12,7 @@ from rota.sched.model import edits
 from rota.sched.model.dead import PORTION, DeadFilter
 from rota.sched.model.edits import Cancel, Cancelled, Change, Pause, Paused, PauseResult, Resume, Trigger, Update
 from rota.sched.model.limits import PauseLimit
-from rota.sched.model.limits.held import is_under_pause
+from rota.sched.model.limits.held_runs import is_under_pause
 from rota.sched.store.common.changes.cancel_many import target_of
 from rota.sched.store.common.changes.locked_job import LockedJob, note_declared, warn_if_declared
 from rota.sched.store.common.changes.statements import StoredJob
@@ -122,7 +122,7 @@ def discard_if_blocking(store: Store, job_id: str, tick: str | None, why: str) -
 
     So cancelling that job lets the next one start. Returns whether the job was discarded.
     """
-    if not any(entry.died for entry in (yield from store.places_of([job_id]))):
+    if not any(entry.died for entry in (yield from store.line_entries_of([job_id]))):
         return False
     runs = [
         RunKey(job_id, run["scheduled_for"]) for run in (yield from store.rows("dead", Filter(job=job_id, tick=tick)))

@@ -135,7 +135,7 @@ class LockedJob:
         return cls(store, job_id, row, _definition(row), _timing(row))
 
     def bound(self) -> Queries[LockedJob]:
-        """Returns the job with its calendar, and with the cursor that `sweep_calendars.py` would give it."""
+        """Returns the job with its calendar, and with the cursor that `recompute_cursors.py` would give it."""
         if not isinstance(self.old.when, Schedule) or self.old.when.calendar is None:
             return self
         row, timing = self.row, self.timing

@@ -20,7 +20,7 @@ from datetime import datetime
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.edits import Pause, PauseResult, Resume
-from rota.sched.model.limits import held
+from rota.sched.model.limits import held_runs
 from rota.sched.model.limits.gates import JOB
 from rota.sched.model.policy import stored_field
 from rota.sched.store.views import Filter, Row, RowKind
@@ -38,7 +38,12 @@ def _pending(store: Store, job_id: str) -> Queries[list[Row]]:
 def take_back(store: Store, job_id: str) -> Queries[bool]:
     """Turns the run of a one-off job into a job again, if it has never begun. Returns whether it did."""
     runs = yield from _pending(store, job_id)
-    if len(runs) != 1 or not held.is_untouched(runs[0]) or held.is_paused(runs[0]) or runs[0].get("paused_by"):
+    if (
+        len(runs) != 1
+        or not held_runs.is_untouched(runs[0])
+        or held_runs.is_paused(runs[0])
+        or runs[0].get("paused_by")
+    ):
         return False
     if (yield from _is_tick(store, runs[0])):
         return False
@@ -70,18 +75,18 @@ def pause_runs(store: Store, job_id: str, change: Pause | Resume) -> Queries[Pau
     if not isinstance(change, Pause):
         noted = yield from store.note_pause(job_id, None)  # first, so that no run gets paused after the read below
         runs = [run for run in (yield from _pending(store, job_id)) if run["state"] == "held"]
-        paused = [run for run in runs if held.is_paused(run)]
-        yield from store.write_held(job_id, [held.resumed(run) for run in paused])
+        paused = [run for run in runs if held_runs.is_paused(run)]
+        yield from store.write_held(job_id, [held_runs.resumed(run) for run in paused])
         return PauseResult(job_id, paused=False, changed=noted or bool(paused)) if noted or runs else None
-    going = [run for run in (yield from _pending(store, job_id)) if held.pauses_at_once(run)]
+    going = [run for run in (yield from _pending(store, job_id)) if held_runs.pauses_at_once(run)]
     runs = yield from store.rows("run", Filter(job=job_id, limit=None))
     earlier = [(run["paused_by"], run["paused_at"], run["paused_reason"]) for run in runs if run.get("paused_by")]
     who = earlier[0] if earlier else (change.by, rfc3339((yield from store.clock())), change.reason or None)
     noted = yield from store.note_pause(job_id, who)
-    yield from store.write_held(job_id, [held.paused(run) for run in going])
+    yield from store.write_held(job_id, [held_runs.paused(run) for run in going])
     changed = bool(going) or (noted and not earlier)
     continues = any(run["state"] == "running" for run in runs)
-    if changed or earlier or any(map(held.is_paused, runs)):
+    if changed or earlier or any(map(held_runs.is_paused, runs)):
         return PauseResult(job_id, True, changed, who[0], who[1], who[2], continues=continues)
     return None
 
@@ -89,13 +94,13 @@ def pause_runs(store: Store, job_id: str, change: Pause | Resume) -> Queries[Pau
 def pause_ticks(store: Store, job_id: str) -> Queries[None]:
     """Pauses the runs of a locked schedule. A retry is paused when it would start."""
     runs = yield from _pending(store, job_id)
-    yield from store.write_held(job_id, [held.paused(run) for run in runs if held.pauses_at_once(run)])
+    yield from store.write_held(job_id, [held_runs.paused(run) for run in runs if held_runs.pauses_at_once(run)])
 
 
 def resume_ticks(store: Store, job_id: str) -> Queries[None]:
     """Resumes the held runs of a locked schedule."""
     runs = yield from _pending(store, job_id)
-    yield from store.write_held(job_id, [held.resumed(run) for run in runs if held.is_paused(run)])
+    yield from store.write_held(job_id, [held_runs.resumed(run) for run in runs if held_runs.is_paused(run)])
 
 
 def revise_ticks(store: Store, job_id: str, settled: Sequence[datetime]) -> Queries[None]:
@@ -105,8 +110,8 @@ def revise_ticks(store: Store, job_id: str, settled: Sequence[datetime]) -> Quer
     """
     old = set(map(rfc3339, settled))
     runs = [run for run in (yield from _pending(store, job_id)) if run["limits"]]
-    runs = [run for run in runs if held.is_untouched(run) and run["scheduled_for"] not in old]
+    runs = [run for run in runs if held_runs.is_untouched(run) and run["scheduled_for"] not in old]
     if runs:
         yield from store.inherit(job_id, [run["scheduled_for"] for run in runs])
-    going = [run for run in runs if run["state"] == "held" and not held.is_paused(run)]
-    yield from store.write_held(job_id, [held.resumed(run) for run in going])
+    going = [run for run in runs if run["state"] == "held" and not held_runs.is_paused(run)]
+    yield from store.write_held(job_id, [held_runs.resumed(run) for run in going])

@@ -26,9 +26,9 @@ from psycopg import errors
 from rota.sched.base.errors import NotFound, Unreachable
 from rota.sched.base.sockets import Selector
 from rota.sched.store.postgres.connections.cursors import Cursors
+from rota.sched.store.postgres.connections.driver_connections import AsyncConnection, Connection
 from rota.sched.store.postgres.connections.errors import day_is_missing, translate
 from rota.sched.store.postgres.connections.session import Session
-from rota.sched.store.postgres.connections.waits import AsyncConnection, Connection
 from rota.sched.store.postgres.create_history_days import make_days
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.timed_lock import TimedLock

@@ -4,7 +4,7 @@ from typing import Any
 
 import sqlalchemy as sa
 from psycopg import errors
-from rota.sched.store.postgres.connections.waits import AsyncConnection, Connection
+from rota.sched.store.postgres.connections.driver_connections import AsyncConnection, Connection
 from rota.sched.store.transaction import SyncOrAsync, run_awaited, run_now
 from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
 lazy from rota.sched.store.postgres.connections.hosts import Hosts

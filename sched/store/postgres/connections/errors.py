@@ -6,7 +6,7 @@ import psycopg
 from psycopg import errors
 from rota.sched.base.errors import NotMigrated, Refused, RotaError, StoreFault, Unreachable, UsageError
 from rota.sched.store.common.connection_limit import refusal_in, refused
-from rota.sched.store.postgres.connections.waits import DeadlineError, NoAnswerError
+from rota.sched.store.postgres.connections.driver_connections import DeadlineError, NoAnswerError
 
 _NOT_WRITTEN = (errors.ReadOnlySqlTransaction, errors.DiskFull)
 _LATE = (TimeoutError, DeadlineError, errors.ConnectionTimeout, errors.QueryCanceled)

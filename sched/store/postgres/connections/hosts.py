@@ -26,8 +26,8 @@ from psycopg import errors, pq, sql
 from psycopg.conninfo import conninfo_to_dict
 from rota.sched.base.sockets import Borrowed
 from rota.sched.store.postgres.connections.backends import IDENTIFY, Backend, Backends
+from rota.sched.store.postgres.connections.driver_connections import AsyncConnection, Connection
 from rota.sched.store.postgres.connections.own_session import keeps_its_session, process_of, result_of
-from rota.sched.store.postgres.connections.waits import AsyncConnection, Connection
 from rota.sched.store.transaction import SyncOrAsync, run_now
 from rota.sched.watchdog import Watch
 lazy from psycopg.pq.abc import PGresult

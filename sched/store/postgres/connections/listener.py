@@ -15,7 +15,7 @@ from rota.sched import watchdog
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.transaction import run_awaited
 lazy from rota.sched.store.postgres.connections.direct import ListenConnection
-lazy from rota.sched.store.postgres.connections.waits import AsyncConnection
+lazy from rota.sched.store.postgres.connections.driver_connections import AsyncConnection
 
 log = logging.getLogger(__name__)
 

@@ -20,9 +20,9 @@ from psycopg.adapt import PyFormat, Transformer
 from psycopg.pq import ExecStatus
 from rota.sched.base.sockets import Selector
 from rota.sched.model.sql_text import SqlText
+from rota.sched.store.postgres.connections.driver_connections import POLL_SECONDS, Connection
 from rota.sched.store.postgres.connections.forbid_commit import RESTORED
 from rota.sched.store.postgres.connections.session import IDLE_SECONDS
-from rota.sched.store.postgres.connections.waits import POLL_SECONDS, Connection
 from rota.sched.store.postgres.versions import FUNCTIONS
 from rota.sched.store.user_writes import Patience, Write, WriteFailed, execute, execute_each
 lazy from psycopg.pq.abc import PGresult
@@ -68,9 +68,9 @@ def before_completion(patience: Patience) -> str:
     """
     settings = [f"set local {name} = {value}" for name, value in _OWN.items()]
     settings.append(f"set local idle_in_transaction_session_timeout = {IDLE_SECONDS * 1000}")
-    if patience.turn is not None:
+    if patience.commit_lock is not None:
         settings += [
-            f"set local lock_timeout = {patience.turn * 1000:.0f}",
+            f"set local lock_timeout = {patience.commit_lock * 1000:.0f}",
             f"select pg_advisory_xact_lock({COMMIT_LOCK})",
         ]
     return "; ".join(settings)

@@ -24,7 +24,7 @@ DURABLE = """(select (current_setting('synchronous_commit') <> 'off' or set_conf
 """A condition that is always true. It turns `synchronous_commit` and warnings on if they are off.
 
 A handler's `ctx.transaction()` stores the run's outcome under the user's settings, and that outcome has to survive a
-crash of Postgres. Only a warning shows that a commit has not waited for its standby (connections/waits.py).
+crash of Postgres. Only a warning shows that a commit has not waited for its standby (connections/driver_connections.py).
 """
 
 

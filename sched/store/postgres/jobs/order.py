@@ -154,14 +154,14 @@ def lock_lines(added: Mapping[str, int]) -> Queries[dict[str, int]]:
     return dict((yield Query(LOCK_LINES, [quoted(added), array(added.values())])))
 
 
-def add_places(places: Sequence[LineEntry], *, redriven: bool = False) -> Queries[None]:
+def add_line_entries(places: Sequence[LineEntry], *, redriven: bool = False) -> Queries[None]:
     ids, keys, positions, releases, _ = zip(*places, strict=True)
     yield Query(
         ADD_REDRIVEN if redriven else ADD_PLACES, [text_array(ids), quoted(keys), array(positions), array(releases)]
     )
 
 
-def places_of(ids: Sequence[str]) -> Queries[list[LineEntry]]:
+def line_entries_of(ids: Sequence[str]) -> Queries[list[LineEntry]]:
     found = f"select {_PLACE} from unnest(%s::uuid[]) x(id) join rota.order_place p on {_ITS_PLACE}"
     return [LineEntry(*row) for row in (yield Query(found, [text_array(ids)]))]
 
@@ -208,7 +208,7 @@ def count_places(key: str, above: int, below: int) -> Queries[tuple[int, int, in
     return count, low, high
 
 
-def dead_places(most: int) -> Queries[list[tuple[LineEntry, int]]]:
+def dead_line_entries(most: int) -> Queries[list[tuple[LineEntry, int]]]:
     return [(LineEntry(*entry), last or 0) for *entry, last in (yield Query(DEAD_PLACES, [most]))]
 
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from rota.sched.base.ids import RunKey
 from rota.sched.model.limits import JOB
-from rota.sched.model.limits.held import HeldRun
+from rota.sched.model.limits.held_runs import HeldRun
 from rota.sched.store.postgres import pauses
 from rota.sched.store.postgres.fragments.arrays import array
 from rota.sched.store.postgres.fragments.columns import JOB_TO_RUN, tick, with_nominal

@@ -39,7 +39,7 @@ from rota.sched.store.postgres.reading.list_tables import (
 )
 from rota.sched.store.postgres.reading.search import search_window
 from rota.sched.store.postgres.reading.timeline import AFTER, timeline
-from rota.sched.store.postgres.runs.earlier import REACHED
+from rota.sched.store.postgres.runs.overtaking import REACHED
 from rota.sched.store.postgres.upkeep.overdue import STATUS
 from rota.sched.store.status import StatusView, node_state, summary
 from rota.sched.store.transaction import Queries, Query, transaction

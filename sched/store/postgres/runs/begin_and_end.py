@@ -18,8 +18,8 @@ from rota.sched.model.attempts import CUT_OFF, KEPT, TOGETHER, Begins, Begun, En
 from rota.sched.model.limits import JOB
 from rota.sched.model.limits.pace import MOMENT
 from rota.sched.model.run import pause_without_handler, unknown_to_worker
+from rota.sched.model.start_rules import CHECKED_AGAIN
 from rota.sched.model.states import SUSPECT_LOSSES, is_idle
-from rota.sched.model.ways import CHECKED_AGAIN
 from rota.sched.store.common.needs.graph import cancel_children
 from rota.sched.store.postgres.ends import to_dead, to_history
 from rota.sched.store.postgres.fragments.arrays import array, quoted, quoted_or_null, sparse, text_array

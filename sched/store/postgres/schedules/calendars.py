@@ -1,10 +1,10 @@
-"""Statements for calendars (`sched/store/common/calendars.py` and `sweep_calendars.py`)."""
+"""Statements for calendars (`sched/store/common/calendars.py` and `recompute_cursors.py`)."""
 
 from collections.abc import Sequence
 from typing import Any
 from uuid import UUID
 
-from rota.sched.store.common.sweep_calendars import Cursor
+from rota.sched.store.common.recompute_cursors import Cursor
 from rota.sched.store.postgres.fragments.arrays import quoted
 from rota.sched.store.postgres.fragments.notify import sleeps_past
 from rota.sched.store.transaction import Queries, Query
@@ -51,7 +51,7 @@ from (select array_agg(id::text) as ids, min(next_run_at) as at from moved) w
 """
 
 
-def hold_calendars(names: Sequence[str]) -> Queries[list[Any]]:
+def lock_calendars(names: Sequence[str]) -> Queries[list[Any]]:
     return (yield Query(LOCK_SHARED, [quoted(names)]))
 
 

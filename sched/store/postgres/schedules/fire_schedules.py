@@ -186,8 +186,8 @@ def _advance(store: Base, node: int, rows: Rows, free: Rows) -> Queries[Advanced
     cancelled, fired = 0, []
     if due is not None:
         cancelled = yield from _cancel_replaced(store, plan)
-        if plan.yielding:
-            yield Query(PROMOTE, {"ids": text_array(sorted(plan.yielding))})
+        if plan.promoting:
+            yield Query(PROMOTE, {"ids": text_array(sorted(plan.promoting))})
         fired = yield Query(ADVANCE, {"node": node, **_arrays(plan)})
         if len(fired) < len(plan.fired):
             published = {job_id for _, job_id, *_ in fired}
@@ -233,7 +233,7 @@ def _cancel_replaced(store: Base, plan: TickPlan) -> Queries[int]:
 
 def _arrays(plan: TickPlan) -> dict[str, str]:
     """The parameters of ADVANCE, sorted by key so that concurrent claims lock rows in the same order."""
-    params = {"over_ids": text_array(plan.over), "blocked_ids": text_array(plan.held)}
+    params = {"over_ids": text_array(plan.over), "blocked_ids": text_array(plan.blocked)}
     # With jitter, no two due times are equal, and a number is formatted much faster than a time.
     moved = [(job_id, at, (due - at) // timedelta.resolution, *rest) for job_id, at, due, *rest in plan.moved]
     for names, rows in (

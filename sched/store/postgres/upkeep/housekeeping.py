@@ -8,7 +8,7 @@ from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.common.late_lists import forget_late
 from rota.sched.store.common.limits.pauses import forget_pause_of_all
 from rota.sched.store.common.overdue import find_overdue
-from rota.sched.store.common.sweep_calendars import sweep_all
+from rota.sched.store.common.recompute_cursors import sweep_all
 from rota.sched.store.postgres.hosted import mailboxes, run_starts
 from rota.sched.store.postgres.limits import rates
 from rota.sched.store.postgres.steps import steps, streams

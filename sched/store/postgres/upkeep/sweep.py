@@ -24,7 +24,7 @@ from rota.sched.store.postgres.fragments.conditions import ALIVE, IDLE, PENDING,
 from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL
 from rota.sched.store.postgres.jobs.on_conflict import drop_stopped
 from rota.sched.store.postgres.limits.limits import REQUEST_RENEWAL
-from rota.sched.store.postgres.runs.earlier import REACHED
+from rota.sched.store.postgres.runs.overtaking import REACHED
 from rota.sched.store.transaction import Queries, Query, Rows, transaction
 from rota.sched.store.values import Swept
 lazy from rota.sched.base.ids import RunKey

@@ -19,7 +19,7 @@ DEFERRED = (
     ),
     *(
         f"store.common.{name}"
-        for name in ("calendars", "sweep_calendars", "tenant_store", "upsert", "watches", "late_lists")
+        for name in ("calendars", "recompute_cursors", "tenant_store", "upsert", "watches", "late_lists")
     ),
     *(f"store.common.limits.{name}" for name in ("declarations", "next_starts", "pauses")),
     "timing.hours",

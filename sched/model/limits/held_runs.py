@@ -50,7 +50,7 @@ def is_under_pause(run: Mapping[str, Any], paused_at: str) -> bool:
 def pauses_at_once(run: Mapping[str, Any]) -> bool:
     """Whether the pause of its job has to hold a run.
 
-    A store's `begin` looks for a pause only if the run has begun before, or was backfilled or redriven (`ways.py`).
+    A store's `begin` looks for a pause only if the run has begun before, or was backfilled or redriven (`start_rules.py`).
     """
     if run["state"] == "held":
         return not is_paused(run)

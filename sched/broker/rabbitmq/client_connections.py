@@ -21,11 +21,11 @@ import aio_pika
 from aio_pika import exceptions
 from rota.sched.base.errors import Unreachable
 from rota.sched.broker.messages import DIRECT_REPLY, Outgoing, Publish
-from rota.sched.broker.rabbitmq import reconnecting
-from rota.sched.broker.rabbitmq.connection import CLOSE_TIMEOUT, LoginRefused, connect, patience, tls_context
+from rota.sched.broker.rabbitmq import connection
 from rota.sched.broker.rabbitmq.limits import reached
 from rota.sched.broker.rabbitmq.namespace import Namespace
 from rota.sched.broker.rabbitmq.publisher import CONFIRM_TIMEOUT
+from rota.sched.broker.rabbitmq.wire import CLOSE_TIMEOUT, LoginRefused, connect, patience, tls_context
 lazy from aio_pika.abc import AbstractChannel, AbstractIncomingMessage, AbstractQueue
 lazy from rota.sched.base.urls import BrokerAddress
 lazy from rota.sched.broker.topology import Queue
@@ -233,7 +233,7 @@ class Session:
         If the exchange is missing, RabbitMQ closes the channel, which ends the session.
         """
         while True:
-            await asyncio.sleep(reconnecting.RENEW_SECONDS)
+            await asyncio.sleep(connection.RENEW_SECONDS)
             await self._do(_bind(queue, exchange, keys), self._patience(SUBSCRIBE_TIMEOUT))
 
     async def _arrive(self, message: AbstractIncomingMessage) -> None:

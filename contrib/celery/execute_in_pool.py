@@ -7,11 +7,11 @@ from importlib import import_module
 from typing import Any, NamedTuple
 
 from rota.contrib.celery import adoption, prints
-from rota.contrib.celery.running import TRACED, Traced
+from rota.contrib.celery.task_handler import TRACED, Traced
 from rota.workers.hosted import host, pool_logs
 lazy from rota.sched.model.attempts import End
 lazy from rota.workers.attempts.attempt import Attempt
-lazy from rota.workers.hosted.line import Order
+lazy from rota.workers.hosted.messages import Order
 
 
 @dataclass(eq=False)
