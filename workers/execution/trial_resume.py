@@ -16,7 +16,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import Refused
 from rota.sched.base.ids import RunKey
-from rota.sched.broker.code import WorkItem
+from rota.sched.broker.work import WorkItem
 from rota.sched.model.attempts import Begun
 from rota.sched.store.sql.connection import READS
 from rota.workers.attempts.attempt import Attempt, DeliveredRun

@@ -130,7 +130,7 @@ def apply(store: Base, ticks: TickPlan, node: int | None) -> Queries[tuple[list[
             "waits_for": None,
         }
         yield Query(sa.update(t.job).where(j.id == move.job_id).values(values))
-    yield Query(sa.update(t.job).where(j.id.in_(ticks.held)).values(waits_for="limit"))
+    yield Query(sa.update(t.job).where(j.id.in_(ticks.blocked)).values(waits_for="limit"))
     yield from end_jobs(ticks.over, now)
     for job_id, reason in ticks.broken:
         yield Query(sa.update(t.job).where(j.id == job_id).values(paused=True, waits_for=None))
