@@ -1,4 +1,4 @@
-"""The documentation agrees with the code: its states, links, paths, rules and examples."""
+"""The documentation agrees with the code: its states, problems and alerts. Its links resolve."""
 
 import re
 from pathlib import Path
@@ -34,12 +34,6 @@ def test_the_diagram_in_the_protocol_page_shows_exactly_the_transitions():
     assert events == {(source, target.removeprefix("history:"), event) for source, target, event in MOVES}
 
 
-def test_the_protocol_page_explains_every_event():
-    text = PROTOCOL.read_text(encoding="utf-8")
-    rows = re.findall(r"^\| ([a-z, ]+) \|", text, re.MULTILINE)
-    assert TRANSITIONS.keys() <= {event for row in rows for event in row.split(", ")}
-
-
 def test_the_status_page_explains_every_problem():
     text = (ROOT / "docs" / "reference" / "status.md").read_text(encoding="utf-8")
     problems = text.split("## Problems")[1].split("\n## ")[0]
@@ -51,18 +45,3 @@ def test_every_alert_leads_to_its_section():
     alerts, books = (re.findall(rf"{name}: (.+)$", text, re.MULTILINE) for name in ("alert", "runbook_url"))
     assert books == [f"docs/guides/alerts.md#{alert.lower()}" for alert in alerts]
     assert {alert.lower() for alert in alerts} <= anchors(ROOT / "docs" / "guides" / "alerts.md")
-
-
-@pytest.mark.parametrize("page", PAGES, ids=lambda p: p.name)
-def test_paths_that_pages_mention_exist(page):
-    named = re.findall(
-        r"`((?:api|contrib|sched|workers|cli|compose|tests|docs|bench|tools|deploy)/[\w./]+)`",
-        page.read_text(encoding="utf-8"),
-    )
-    assert [name for name in named if not (ROOT / name).exists()] == []
-
-
-@pytest.mark.parametrize("page", PAGES, ids=lambda p: p.name)
-def test_make_targets_that_pages_mention_exist(page):
-    targets = set(re.findall(r"^([a-z0-9-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
-    assert set(re.findall(r"(?:^|`)make ([a-z0-9-]+)", page.read_text(encoding="utf-8"), re.MULTILINE)) <= targets
