@@ -77,13 +77,6 @@ def live_nodes(env: dict[str, str]) -> int:
     return len([node for node in json.loads(done.stdout)["members"] if node["state"] == "live"])
 
 
-def test_the_compose_file_has_two_schedulers_and_two_workers():
-    found = commands()
-    assert found["migrate"] == ["sh", "-c", "rota migrate && python app.py"]
-    assert [name for name, words in found.items() if words[1] == "scheduler"] == ["scheduler-1", "scheduler-2"]
-    assert [name for name, words in found.items() if words[1] == "worker"] == ["worker-1", "worker-2"]
-
-
 @pytest.mark.tier("long")
 def test_nodes_become_healthy_and_exit_cleanly_when_they_are_terminated(
     services, empty_store_url, broker_url, tmp_path

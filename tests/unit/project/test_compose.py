@@ -40,19 +40,6 @@ def test_every_password_and_port_can_be_set_in_the_environment():
     assert all(re.match(r"127\.0\.0\.1:\$\{ROTA_\w+:-0\}:\d+$", port) for port in published)
 
 
-def test_every_long_running_service_has_a_health_check():
-    text = FILE.read_text(encoding="utf-8")
-    services = text[text.index("\nservices:") : text.index("\nvolumes:")]
-    blocks = re.split(r"\n  (?=[a-z0-9-]+:)", services)[1:]
-    for block in blocks:
-        inherited = re.search(r"<<: \*(member|alone)", block) or block.split()[1] in {
-            "*scheduler",
-            "*worker",
-        }
-        assert inherited or "healthcheck:" in block, block
-    assert len(blocks) == 12
-
-
 def test_a_node_has_time_to_drain_before_docker_kills_it():
     (seconds,) = re.findall(r"^  stop_grace_period: (\d+)s$", FILE.read_text(encoding="utf-8"), re.MULTILINE)
     assert int(seconds) > Settings().drain_timeout

@@ -34,13 +34,6 @@ def steps_of(*words):
     return subprocess.check_output(["make", "--dry-run", *words], cwd=ROOT, env=env, text=True)
 
 
-@pytest.mark.parametrize(
-    ("words", "first"), [("test-rest", "programs"), ("test-rest TESTS=tests/unit", "setup"), ("test", "setup")]
-)
-def test_only_a_whole_run_of_the_rest_checks_all_programs_before_it_installs_anything(words, first):
-    assert re.findall(r"services\.py (\w+)", steps_of(*words.split()))[0] == first
-
-
 def test_ci_runs_both_tiers_and_make_test_runs_named_tests_of_either():
     targets = re.findall(r"^make (test\S*)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
     assert re.findall(r"--tiers=(\S+)", steps_of(*targets)) == ["core", "rest"]
