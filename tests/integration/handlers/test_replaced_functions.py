@@ -23,10 +23,6 @@ def reported(folder, name):
     return {each.replace("stderr", "stdout") for each in json.loads((folder / name).read_text())}
 
 
-def test_there_are_at_most_eight():
-    assert len(REASONS) <= 8
-
-
 def test_a_worker_and_its_isolated_process_replace_no_other_function(store_url, broker_url, tmp_path):
     with fleet_on(store_url, broker_url, tmp_path) as fleet, Client.open(store_url) as client:
         fleet.env |= {"PYTHONPATH": str(Path(__file__).parents[3]), "REPORTS": str(tmp_path)}

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import re
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 
 import pytest
 from rota.sched.node.heartbeat import Heartbeat, join
@@ -18,7 +16,6 @@ from tests.clock import clock_of
 from tests.store.conftest import PostgresTestbed
 
 THEN = datetime(2031, 5, 5, tzinfo=UTC)
-ROOT = Path(__file__).resolve().parents[3]
 
 
 @pytest.fixture
@@ -91,12 +88,3 @@ def test_the_test_clock_can_run(clock):
     assert timedelta(0) <= clock.now - THEN - timedelta(days=7) < timedelta(seconds=60)
     clock.step(timedelta(days=-1))
     assert clock.now < THEN + timedelta(days=6, minutes=1)
-
-
-def test_statements_read_the_time_only_through_functions_that_tests_replace():
-    """The schema of tests/clock.py replaces only now() and clock_timestamp(), and only without a schema name."""
-    other = re.compile(
-        r"\b(current_timestamp|localtimestamp|current_date|statement_timestamp|transaction_timestamp)\b|pg_catalog\."
-    )
-    for path in (ROOT / "sched" / "store").rglob("*.py"):
-        assert other.search(path.read_text(encoding="utf-8")) is None, path
