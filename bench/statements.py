@@ -13,10 +13,10 @@ from rota.sched.store.postgres.jobs import submit
 from rota.sched.store.postgres.reading import lists
 from rota.sched.store.postgres.runs import begin_and_end, claim
 from rota.sched.store.postgres.schedules import fire_schedules
-from rota.sched.store.postgres.upkeep import nodes, sweep
+from rota.sched.store.postgres.upkeep import heartbeats, sweep_dead_nodes
 lazy import psycopg
 
-_MODULES = (fire_schedules, claim, begin_and_end, submit, sweep, nodes, lists, broker)
+_MODULES = (fire_schedules, claim, begin_and_end, submit, sweep_dead_nodes, heartbeats, lists, broker)
 _CONSTANT = re.compile(r"-?(%\(\w+\)[sb]|%s|\$\d+|'[^']*'|\b\d+(\.\d+)?\b|\b(null|true|false)\b)", re.IGNORECASE)
 _EXTRACT = re.compile(r"extract\((\w+|\$\d+)(?=\s)")
 _COUNTED = """

@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 
-from rota.sched.timing.plan import advance
+from rota.sched.timing.due_ticks import advance
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import first_tick, next_tick
 from rota.sched.timing.zones import zone_names

@@ -19,9 +19,9 @@ from rota.sched.handlers.secret_places import sealed
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, About, split_pairs
 from rota.sched.model.hosted_tasks import name_of
 from rota.sched.model.names import HandlerRow, check_queue, own_name, unknown
-from rota.sched.model.policy import OWN
-from rota.sched.timing.policies import misfires
+from rota.sched.model.retry_and_policy import OWN
 from rota.sched.timing.schedule import When, when_from_json
+from rota.sched.timing.schedule_policies import misfires
 from rota.sched.timing.zones import instant_in
 lazy from rota.sched.client.client import Client
 

@@ -27,7 +27,7 @@ from urllib.parse import unquote, urlsplit
 import psycopg
 import pytest
 import typer
-from hypothesis import HealthCheck, Phase, settings
+from hypothesis import HealthCheck, settings
 from rota.sched import watchdog
 from rota.sched.base.stalls import Stalls
 from servers import Missing, NotReady, PgBouncer, Postgres, RabbitMQ, Services, install, process
@@ -54,10 +54,6 @@ settings.register_profile("steady", derandomize=True, deadline=None, suppress_he
 settings.load_profile("steady")
 # `--hypothesis-profile=search` tries new examples.
 settings.register_profile("search", settings.get_profile("steady"), derandomize=False, print_blob=True)
-# `--hypothesis-profile=unshrunk` reports failures without shrinking them, which is faster.
-settings.register_profile(
-    "unshrunk", settings.get_profile("steady"), phases=[Phase.explicit, Phase.reuse, Phase.generate]
-)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -103,7 +103,7 @@ def select(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Leaves out the tests that this run is not for, and sorts the others."""
 
     def wanted(item: pytest.Item) -> bool:
-        named = item.nodeid.endswith("]") and item.nodeid in config.args  # as a mutation names its seed
+        named = item.nodeid.endswith("]") and item.nodeid in config.args  # a case that is named runs in any tier
         return named or tier_of(item) in config.getoption("tiers")
 
     config.hook.pytest_deselected(items=[item for item in items if not wanted(item)])

@@ -22,7 +22,7 @@ from typing import Any
 from rota.sched.base.errors import RotaError
 from rota.sched.node.lifecycle import EXIT_SECONDS, until
 from rota.sched.store import open_store
-from rota.workers.commits.wait_for_code import others_wait, report_of
+from rota.workers.commits.wait_for_leftovers import others_wait, report_of
 from rota.workers.concurrency.programs import kill, stop_programs
 from rota.workers.concurrency.shared_files import new_file
 lazy from rota.sched.model.attempts import End

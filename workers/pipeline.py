@@ -32,9 +32,9 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import RotaError, Superseded, Unreachable
 from rota.sched.base.ids import RunKey
+from rota.sched.base.random_generator import CHANCE
 from rota.sched.base.sizes import FEW
 from rota.sched.broker import parked
 from rota.sched.broker.messages import PROBE, Delivery
@@ -42,7 +42,7 @@ from rota.sched.broker.topology import MAX_DELAY, queue_of
 from rota.sched.broker.work import decode
 from rota.sched.model.attempts import Begins, Begun, End, Standing, entry
 from rota.sched.model.limits.held_runs import AHEAD_SECONDS
-from rota.sched.model.limits.pace import MOMENT
+from rota.sched.model.limits.rates_at_start import MOMENT
 from rota.sched.model.run import UNKNOWN_SECONDS
 from rota.sched.model.states import is_idle, of_later_release
 from rota.sched.node.lifecycle import Backoff, set_within, tolerant, until_first

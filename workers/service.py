@@ -30,7 +30,7 @@ from rota.sched.handlers.hooks import enter
 from rota.sched.model.declared_schedules import DECLARES
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.states import DRAINING
-from rota.sched.node import broker_checks, monitor
+from rota.sched.node import broker_checks, health_server
 from rota.sched.node.direct_url import require_direct
 from rota.sched.node.heartbeat import Lease, join
 from rota.sched.node.lifecycle import (
@@ -46,7 +46,7 @@ from rota.sched.node.lifecycle import (
     until,
     until_first,
 )
-from rota.sched.node.same_server import SameServer
+from rota.sched.node.same_broker import SameServer
 from rota.sched.node.stats import Stats
 from rota.sched.store import open_store
 from rota.sched.store.node_connections import NodeConnections
@@ -195,12 +195,12 @@ class Worker:
         """Whether handlers are still running that cannot be stopped."""
 
     def _open_metrics(self) -> ProcessMetrics:
-        metrics = ProcessMetrics(monitor.Collector(self._stats, "worker", self._app.handlers).collect, of_app)
+        metrics = ProcessMetrics(health_server.Collector(self._stats, "worker", self._app.handlers).collect, of_app)
         if self._parent is not None and self._parent.metrics is not None:
             metrics.report_to(self._parent.metrics)
         else:
-            self._port = monitor.open_port(
-                self._settings.metrics, metrics, lambda: metrics.health() | monitor.health(self._stats)
+            self._port = health_server.open_port(
+                self._settings.metrics, metrics, lambda: metrics.health() | health_server.health(self._stats)
             )
         return metrics
 
@@ -237,7 +237,7 @@ class Worker:
             serving=prefetch is not None and prefetch.consuming and self._consumer.up,
             recycle_reason=recycle_reason(settings, runs, resident_memory() if settings.max_memory else 0),
             finished=self._finished,
-            health=monitor.health(self._stats) if settings.metrics else {},
+            health=health_server.health(self._stats) if settings.metrics else {},
         )
 
     async def _run(self, stop: asyncio.Event) -> None:

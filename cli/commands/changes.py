@@ -33,7 +33,7 @@ lazy from rota.sched.model.filters import RUN_FILTERS
 lazy from rota.sched.model.limits.gates import ALL_QUEUES
 lazy from rota.sched.model.limits.held_runs import is_paused
 lazy from rota.sched.model.names import find_handler
-lazy from rota.sched.model.policy import positive
+lazy from rota.sched.model.retry_and_policy import positive
 lazy from rota.sched.store.common.changes.cancel_many import cancel_idle_named
 lazy from rota.sched.store.transaction import transaction
 

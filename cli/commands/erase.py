@@ -12,7 +12,7 @@ from rota.sched.base.durations import count_text
 from rota.sched.base.errors import Refused
 lazy from rota.cli.render import output
 lazy from rota.sched.client.client import Client
-lazy from rota.sched.model.erase import Erased
+lazy from rota.sched.model.erase_report import Erased
 
 
 @command(

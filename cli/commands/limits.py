@@ -13,7 +13,7 @@ lazy from rota.sched.client.client import Client
 lazy from rota.sched.client.explain.reasons import why_paused
 lazy from rota.sched.model.limits import key_text
 lazy from rota.sched.model.limits.gates import given_key
-lazy from rota.sched.model.policy import given, positive
+lazy from rota.sched.model.retry_and_policy import given, positive
 lazy from rota.sched.store.views import Row
 lazy from rota.sched.timing.schedule import cron
 

@@ -22,7 +22,7 @@ lazy from rota.sched.store.common.calendars import bound
 lazy from rota.sched.store.transaction import transaction
 lazy from rota.sched.timing.advice import advice, exclusion_advice
 lazy from rota.sched.timing.calendars import unknown
-lazy from rota.sched.timing.compare import ClockChange, clock_changes, outage
+lazy from rota.sched.timing.compare_policies import ClockChange, clock_changes, outage
 lazy from rota.sched.timing.schedule import Schedule, when_from_json
 lazy from rota.sched.timing.ticks import Fire, fires, jitter_of
 lazy from rota.sched.timing.zones import instant_in, zone, zone_source

@@ -20,7 +20,7 @@ from typing import Any
 from rota.cli.files.text_files import undecoded
 from rota.sched.base.durations import is_bare, seconds
 from rota.sched.base.errors import UsageError
-from rota.sched.timing.fields import FIELDS, pick, short_names
+from rota.sched.timing.cron_fields import FIELDS, pick, short_names
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.zones import zone, zone_names
 

@@ -14,11 +14,11 @@ from rota.sched.client.explain.findings import is_sleep, run_id
 from rota.sched.client.explain.reasons import needs_text
 from rota.sched.model.edits import change_text
 from rota.sched.model.hosted_tasks import handler_text, shown_args, task_of
-from rota.sched.model.late import late_text
 from rota.sched.model.limits.held_runs import due_since, is_paused, waits_for_resume
+from rota.sched.model.on_late import late_text
 from rota.sched.model.order import COUNTED
 from rota.sched.model.paused import is_stopped
-from rota.sched.model.policy import stored_field
+from rota.sched.model.retry_and_policy import stored_field
 from rota.sched.model.waits import AWAITED, is_just_redriven, is_waiting, waits_for
 lazy from rich.text import Text
 lazy from rota.sched.client.client import Client

@@ -11,10 +11,10 @@ from rota.cli.render.output import closed_text, cut, duration, when, wrapped
 from rota.sched.base.ids import PARTITIONS, short
 from rota.sched.client.explain.reasons import why_paused
 from rota.sched.model import order
-from rota.sched.model.expect import overdue_text
-from rota.sched.model.late import late_text
 from rota.sched.model.limits import ALL_QUEUES, key_text
+from rota.sched.model.on_late import late_text
 from rota.sched.model.order import behind_text, stuck_text
+from rota.sched.model.overdue import overdue_text
 from rota.sched.store.common import late_lists
 from rota.sched.store.common.overdue import LISTED
 lazy from rota.sched.store.status import StatusView

@@ -110,7 +110,9 @@ async def _next_in_line(desk: Desk, key: str, without: Sequence[str]) -> list[Ro
     """The earliest other job of an order key, if there is one. A redriven job waits in its line as a run."""
     rows: dict[str, Any] = {job["id"]: job async for job in desk.client.jobs(order_key=key, limit=len(without) + 1)}
     rows |= {run["job_id"]: run async for run in desk.client.runs(order_key=key, state="waiting")}
-    entries = await desk.client.run(transaction(reads=True)(desk.client.store.line_entries_of)(sorted(rows.keys() - without)))
+    entries = await desk.client.run(
+        transaction(reads=True)(desk.client.store.line_entries_of)(sorted(rows.keys() - without))
+    )
     return [rows[entry.job_id] for entry in sorted(entries, key=lambda entry: entry.position)[:1]]
 
 

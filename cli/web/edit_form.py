@@ -13,7 +13,7 @@ from rota.cli.web.action_counts import declared_warnings
 from rota.cli.web.argument_fields import Argument, arguments_of, text_of
 from rota.cli.web.form import Form, with_values
 from rota.cli.web.formats import FILTERS, described, label
-from rota.cli.web.timing import TICKS, Timing, edited_timing, timing_of
+from rota.cli.web.preview_schedule import TICKS, Timing, edited_timing, timing_of
 from rota.sched.base import user_warnings
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import UsageError
@@ -24,7 +24,7 @@ from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.edits import Definition, Update, change_text, revised
 from rota.sched.model.hosted_tasks import find_task, handler_text, is_editable
 from rota.sched.model.limits.held_runs import is_untouched
-from rota.sched.model.policy import Policy
+from rota.sched.model.retry_and_policy import Policy
 from rota.sched.model.waits import waits_for
 from rota.sched.store.transaction import transaction
 from rota.sched.timing.schedule import Schedule

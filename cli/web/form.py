@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from rota.cli.actions import Action, command
 lazy from rota.cli.web.connections import Desk, Query
-lazy from rota.cli.web.timing import Timing
+lazy from rota.cli.web.preview_schedule import Timing
 
 
 @dataclass(kw_only=True)

@@ -16,12 +16,12 @@ from rota.sched.base.ids import short
 from rota.sched.base.masks import has_secret, mask_json
 from rota.sched.base.sizes import LARGE
 from rota.sched.model.edits import change_text
-from rota.sched.model.expect import overdue_text
 from rota.sched.model.hosted_tasks import handler_text, shown_args, task_of
-from rota.sched.model.late import late_text
 from rota.sched.model.limits import key_text
 from rota.sched.model.limits.held_runs import is_untouched
+from rota.sched.model.on_late import late_text
 from rota.sched.model.order import behind_text, stuck_text
+from rota.sched.model.overdue import overdue_text
 from rota.sched.model.states import STATES
 from rota.sched.model.steps import SHOWN_BYTES
 from rota.sched.model.waits import is_waiting

@@ -1,6 +1,6 @@
 """The metrics of the whole system, which `rota web` serves for Prometheus.
 
-Schedulers and workers serve their own (`rota.sched.node.monitor`).
+Schedulers and workers serve their own (`rota.sched.node.health_server`).
 """
 
 from collections import Counter

@@ -10,7 +10,7 @@ from rota.cli.actions import ACTIONS, command
 from rota.cli.options import RECURRING, defined, exact
 from rota.cli.web.argument_fields import Argument, arguments_of, values_of
 from rota.cli.web.form import Form, with_values
-from rota.cli.web.timing import TICKS, Timing, edited_timing, timing_of
+from rota.cli.web.preview_schedule import TICKS, Timing, edited_timing, timing_of
 from rota.sched.base.errors import UsageError
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.names import HandlerRow, find_handler

@@ -9,7 +9,7 @@ from typing import Any
 
 from celery.app.trace import setup_worker_optimizations
 from celery.utils.time import rate
-from rota.contrib.celery import beat, commits, delivery, ends, messages, refusals, task_handler
+from rota.contrib.celery import beat, commits, delivery, messages, refusals, report_outcomes, task_handler
 from rota.contrib.celery.routes import is_broadcast, routes_of
 from rota.contrib.celery_envelope import ENVELOPE
 from rota.sched.apps.app import App
@@ -21,7 +21,7 @@ from rota.sched.handlers.exceptions import RetryAfter
 from rota.sched.model.hosted_tasks import name_of
 from rota.sched.model.limits import Limit
 from rota.sched.model.on_dead import DeadRun
-from rota.sched.model.policy import Retry
+from rota.sched.model.retry_and_policy import Retry
 from rota.sched.timing.schedule import every
 from rota.workers.hosted.reports import FAILED, FIND_CANCELS, REVOKED, SUCCEEDED
 lazy from rota.sched.handlers.handler import Handler
@@ -178,7 +178,7 @@ def _add_reports(app: App, celery: Any) -> None:  # noqa: C901 - four handlers
     @app.handler(name=FAILED, queue=queue, retry=_REPORTS)
     def failed(ctx: Context, dead: DeadRun) -> None:
         task = getattr(app.handlers.get(dead.handler), "task", None)
-        if ends.REPORTED in (dead.traceback or "") or not (task or ENVELOPE in dead.args):
+        if report_outcomes.REPORTED in (dead.traceback or "") or not (task or ENVELOPE in dead.args):
             return
         if commits.has_succeeded(dead.run):
             return
@@ -189,12 +189,12 @@ def _add_reports(app: App, celery: Any) -> None:  # noqa: C901 - four handlers
                 return
             message = messages.Message([], {}, {}, messages.headers_of(dead.args))
             message.properties = messages.headers_of(dead.args, "properties")
-        ends.failed(celery, task, delivery.request_of(celery, task, message, dead.run, dead.queue), dead)
+        report_outcomes.failed(celery, task, delivery.request_of(celery, task, message, dead.run, dead.queue), dead)
 
     @app.handler(name=REVOKED, queue=queue, retry=_REPORTS)
     def revoked(ctx: Context, arguments: dict[str, Any], reason: str) -> None:
         message = messages.unpack(arguments, ctx.meta, celery.conf.accept_content)
-        ends.revoked(celery, delivery.request_of(celery, None, message), reason)
+        report_outcomes.revoked(celery, delivery.request_of(celery, None, message), reason)
 
     @app.handler(name=SUCCEEDED, queue=queue, retry=_REPORTS)
     def succeeded(ctx: Context, task: str, sealed: dict[str, Any]) -> None:
@@ -202,7 +202,9 @@ def _add_reports(app: App, celery: Any) -> None:  # noqa: C901 - four handlers
 
     @app.handler(name=FIND_CANCELS, queue=queue, retry=Retry(attempts=1))
     def find_cancels(ctx: Context) -> int:
-        return ends.find_cancels(ctx, {name for name, h in app.handlers.items() if hasattr(h, "task")}, app.queues)
+        return report_outcomes.find_cancels(
+            ctx, {name for name, h in app.handlers.items() if hasattr(h, "task")}, app.queues
+        )
 
     for handler in app.handlers.values():
         handler.hosted, handler.thread_hook = True, _fresh_connections

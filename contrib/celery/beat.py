@@ -20,7 +20,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.hosted_tasks import name_of
 from rota.sched.model.job import Call
-from rota.sched.model.policy import given
+from rota.sched.model.retry_and_policy import given
 from rota.sched.timing.schedule import Schedule, cron, every
 lazy from rota.sched.apps.app import App
 

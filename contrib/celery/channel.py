@@ -15,8 +15,8 @@ from kombu.transport import base, virtual
 from rota.contrib.celery import groups, mailboxes, sending, store_calls
 from rota.contrib.celery.messages import in_protocol_2
 from rota.contrib.celery.routes import has_tasks, is_broadcast, sending_app
-from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import RotaError, Unreachable, UsageError
+from rota.sched.base.random_generator import CHANCE
 from rota.sched.model.hosted_tasks import name_of
 lazy from rota.contrib.celery import cancels
 

@@ -17,7 +17,7 @@ from rota.sched.apps.app import App
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import UsageError
 from rota.sched.model.hosted_tasks import name_of
-from rota.sched.model.policy import MOST_URGENT
+from rota.sched.model.retry_and_policy import MOST_URGENT
 from rota.sched.store.views import Check
 
 HIGH_PRIORITY = (f"all priorities from {MOST_URGENT} on are equally urgent", f"use 0 to {MOST_URGENT}")

@@ -13,7 +13,7 @@ from typing import Any
 
 from celery.exceptions import TaskRevokedError
 from celery.worker import state
-from rota.contrib.celery import delivery, ends
+from rota.contrib.celery import delivery, report_outcomes
 from rota.contrib.celery.execute_in_pool import Ticket
 from rota.contrib.celery.pooled import Taken
 from rota.sched.handlers.exceptions import NoRetry
@@ -158,7 +158,7 @@ class Feeder:
         if how == "requeue":
             self._give_back(taken)
         elif how == "ack":
-            taken.end(ends.discarded(taken.ticket.attempt))
+            taken.end(report_outcomes.discarded(taken.ticket.attempt))
         else:
             taken.end(host.end_of(taken.ticket.attempt, None, NoRetry("Celery's worker has rejected it: see its log")))
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from kombu.utils import json as kombu_json
 from rota.contrib.celery.store_calls import quickly
-from rota.sched.base.chance import CHANCE
+from rota.sched.base.random_generator import CHANCE
 
 LEASE_SECONDS, MESSAGE_SECONDS, RESULT_SECONDS = 60.0, 300.0, 86_400.0
 """A mailbox's shortest lease, the lifetime of a message, and the lifetime of an `rpc://` result and its mailbox."""

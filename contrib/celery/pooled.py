@@ -13,7 +13,7 @@ from billiard.einfo import ExceptionInfo
 from celery.exceptions import TimeLimitExceeded, WorkerLostError
 from celery.utils.saferepr import saferepr
 from celery.worker import state
-from rota.contrib.celery import commits, ends
+from rota.contrib.celery import commits, report_outcomes
 from rota.contrib.celery.execute_in_pool import Returned, Ticket, in_pool
 from rota.contrib.celery.sending import TAKES, Sent
 from rota.contrib.celery.task_handler import REQUEUE_SECONDS, for_history, is_next_attempt, retry_as_attempt
@@ -91,7 +91,7 @@ class Taken:
             self._finish(end, WorkerLostError("the pool has stopped the task"))
 
     def _failed(self, info: Any) -> None:
-        self._died(ends.error_of(info), "error_callback", info)
+        self._died(report_outcomes.error_of(info), "error_callback", info)
 
     def _timed_out(self, soft: bool, timeout: float) -> None:  # noqa: FBT001 - as in Celery
         if soft:
@@ -138,7 +138,7 @@ class Taken:
         if end is not None and not (self.requeued or self._revoked):
             self.end(end)
         elif self._revoked:
-            self.end(end if end and end.kind == "succeeded" else ends.discarded(attempt))
+            self.end(end if end and end.kind == "succeeded" else report_outcomes.discarded(attempt))
         elif self.result:
             self.end(
                 host.end_of(
@@ -157,7 +157,7 @@ class Taken:
         elif self.silent or state.should_terminate or request._already_cancelled:  # noqa: SLF001 - as above
             self.end(host.end_of(attempt, None, NoRetry(str(error) if self.silent else "its worker was terminated")))
         else:
-            self.end(host.end_of(attempt, None, ends.reported(error)))
+            self.end(host.end_of(attempt, None, report_outcomes.reported(error)))
 
     def end(self, end: End, *, noted: bool = False) -> None:
         if not self.over:

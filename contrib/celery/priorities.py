@@ -4,7 +4,7 @@ from typing import Any
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.model.policy import MOST_URGENT
+from rota.sched.model.retry_and_policy import MOST_URGENT
 
 
 def counts_as_redis(celery: Any) -> bool:

@@ -29,7 +29,7 @@ from rota.sched.handlers.context import CURRENT, current_run
 from rota.sched.model.hosted_tasks import MOST_TWINS, name_of
 from rota.sched.model.job import Call, JobRef
 from rota.sched.model.order import Continuing
-from rota.sched.model.policy import given
+from rota.sched.model.retry_and_policy import given
 from rota.sched.model.submission import Submission
 from rota.sched.timing.schedule import Once, at
 from rota.workers.hosted.reports import REVOKED

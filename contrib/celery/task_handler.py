@@ -20,7 +20,7 @@ from celery.app.task import Context as Request
 from celery.app.trace import trace_task_ret
 from celery.exceptions import Ignore, Reject, Retry
 from celery.utils.imports import symbol_by_name
-from rota.contrib.celery import cancels, commits, delivery, ends, messages, sending
+from rota.contrib.celery import cancels, commits, delivery, messages, report_outcomes, sending
 from rota.contrib.celery.sending import SENDER, Sender, Sent
 from rota.sched.base.errors import RotaError, Unreachable, UsageError
 from rota.sched.base.json_schema import check_json
@@ -79,7 +79,7 @@ def run(task: Any, ctx: Any) -> Any:
     message = delivery.message_of(task, attempt, started=started)
     request = symbol_by_name(task.Request)(message, app=task.app, task=task, on_reject=lambda *w: requeued.append(w[2]))
     if request.revoked():
-        raise Cancel(ends.DISCARDED)
+        raise Cancel(report_outcomes.DISCARDED)
     signals.task_received.send(sender=task, request=request)
     words = task.name, request.id, request.request_dict, request.body, request.content_type, request.content_encoding
     traced, request.acknowledged = Traced(partial(trace_task_ret, app=task.app), words), not task.acks_late
@@ -100,7 +100,7 @@ def _run(task: Any, ctx: Any, traced: Traced) -> Any:
         lost = NoRetry(
             "its process was lost after a commit that followed the task's exception: check its effects, and send it again"
         )
-        raise ends.reported(lost) if failure["heard"] else lost
+        raise report_outcomes.reported(lost) if failure["heard"] else lost
     attempt, before = sender.attempt, SENDER.set(sender)
     errors: list[Exception] = []
 
@@ -135,7 +135,7 @@ def _run(task: Any, ctx: Any, traced: Traced) -> Any:
 
 def _end(task: Any, sender: Sender, outcome: Sequence[Any]) -> Any:
     attempt, (failed, value, _) = sender.attempt, outcome
-    error = ends.error_of(value) if failed else None
+    error = report_outcomes.error_of(value) if failed else None
     if error is not None and sender.resumes and not isinstance(error, Ignore):
         raise Unreachable(f"the task may have committed, so the next attempt finishes the run: {error!r}") from error
     commits.discard(sender)
@@ -149,11 +149,11 @@ def _end(task: Any, sender: Sender, outcome: Sequence[Any]) -> Any:
         raise retry_as_attempt(task, again) from getattr(error, "exc", None)
     if error is not None and not isinstance(error, Ignore | Retry):
         if sender.heard and isinstance(error, task.throws):
-            raise Cancel(f"{ends.EXPECTED} {type(error).__name__}: {error}") from error
+            raise Cancel(f"{report_outcomes.EXPECTED} {type(error).__name__}: {error}") from error
         final = (
             NoRetry(f"the task failed with {type(error).__name__}: {error}") if isinstance(error, _SIGNALS) else error
         )
-        raise ends.reported(final) if sender.heard or isinstance(error, Reject) else final
+        raise report_outcomes.reported(final) if sender.heard or isinstance(error, Reject) else final
     if isinstance(error, Retry):
         return f"retried as another job, with the job key {sending.key_of(sender.task_id)} or that key and #2"
     if error is not None:

@@ -11,7 +11,7 @@ from typing import Any
 
 from django.core import checks
 from rota.contrib.django import config, installed_modules, submitting, task_results
-from rota.contrib.django.tasks_api import (
+from rota.contrib.django.import_tasks_package import (
     BaseTaskBackend,
     InvalidTask,
     TaskResultDoesNotExist,
@@ -24,7 +24,7 @@ from rota.sched.apps.load_app import find_app
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
 from rota.sched.base.sizes import refuse_far_too_large
-from rota.sched.model.policy import Retry, positive
+from rota.sched.model.retry_and_policy import Retry, positive
 from rota.sched.timing.schedule import Once, at
 lazy from rota.sched.apps.app import App
 

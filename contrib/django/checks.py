@@ -16,9 +16,9 @@ from rota.sched.base.masks import mask
 from rota.sched.broker import open_broker
 from rota.sched.node.settings import Settings
 from rota.sched.store import open_store
-lazy from rota.contrib.django.tasks_api import backends
+lazy from rota.contrib.django.import_tasks_package import backends
 lazy from rota.sched.broker.rabbitmq.policies import management_url
-lazy from rota.sched.node.monitor import host_and_port
+lazy from rota.sched.node.health_server import host_and_port
 
 
 def _check_app() -> None:

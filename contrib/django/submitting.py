@@ -14,7 +14,7 @@ from rota.contrib.django.handler_transaction import in_sandbox, open_transaction
 from rota.sched.base.errors import UsageError
 from rota.sched.client import default
 from rota.sched.handlers.context import CURRENT, REPORTING, Context
-from rota.sched.model.policy import given
+from rota.sched.model.retry_and_policy import given
 from rota.sched.store.transaction import Joined, Transaction
 from rota.sched.timing.schedule import Once, When
 from rota.workers.execution.adapters import AdaptedRun

@@ -10,10 +10,10 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
 from rota.contrib.django import task_results
 from rota.contrib.django.backend import RotaBackend
-from rota.contrib.django.tasks_api import TASK_CLASSES, backends, base, normalize_json, send
+from rota.contrib.django.import_tasks_package import TASK_CLASSES, backends, base, normalize_json, send
 from rota.sched.base.errors import Superseded
 from rota.sched.handlers.exceptions import NoRetry
-from rota.sched.model.policy import Retry
+from rota.sched.model.retry_and_policy import Retry
 from rota.workers.attempts import results
 from rota.workers.attempts.judge_attempt import DETAILS
 from rota.workers.execution.adapters import AdaptedRun

@@ -12,11 +12,11 @@ from typing import Any
 
 from django.conf import settings
 from django.utils import timezone
-from rota.contrib.django.tasks_api import base
+from rota.contrib.django.import_tasks_package import base
 from rota.sched.base.ids import name_of_path
 from rota.sched.handlers.context import current_run
 from rota.sched.model.job import Call
-from rota.sched.model.policy import MOST_URGENT
+from rota.sched.model.retry_and_policy import MOST_URGENT
 from rota.sched.store.transaction import Queries, transaction
 from rota.sched.store.views import Filter, Row, RowKind
 lazy from rota.sched.store.protocol import Store

@@ -31,7 +31,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.handlers.context import current_run
 from rota.sched.handlers.exceptions import NoSignal
 from rota.sched.model.approvals import Asking, ToolCall
-from rota.sched.model.policy import Retry
+from rota.sched.model.retry_and_policy import Retry
 from rota.workers.execution.adapters import AdaptedRun
 lazy from pydantic import JsonValue
 lazy from pydantic_ai.messages import ToolCallPart

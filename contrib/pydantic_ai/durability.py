@@ -26,7 +26,7 @@ from rota.sched.handlers.context import current_run
 from rota.sched.handlers.exceptions import NoRetry, Suspend
 from rota.sched.model.limits import Limit
 from rota.sched.model.limits.cost import check_quota
-from rota.sched.model.policy import Retry
+from rota.sched.model.retry_and_policy import Retry
 from rota.workers.execution.adapters import AdaptedRun
 lazy from pydantic_ai.agent import AbstractAgent, EventStreamHandler
 lazy from pydantic_ai.capabilities import AbstractCapability, WrapModelRequestHandler, WrapRunHandler

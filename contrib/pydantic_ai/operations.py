@@ -14,7 +14,7 @@ from rota.contrib.pydantic_ai.names import Runs, label_of, running
 from rota.contrib.pydantic_ai.usage import ToolUsage
 from rota.sched.handlers.exceptions import RetryAfter
 from rota.sched.handlers.steps import step
-from rota.sched.model.policy import Retry
+from rota.sched.model.retry_and_policy import Retry
 from rota.workers.execution.adapters import AdaptedRun
 
 _ESCAPED, _USAGE = "rota_json", "rota_usage"

@@ -24,8 +24,8 @@ from rota.sched.handlers.discovery import import_package, qualified_name
 from rota.sched.handlers.handler import Handler, HandlerOptions, Reaction
 from rota.sched.handlers.hooks import Hook, submit_hook
 from rota.sched.model.job import Call, OnConflict
-from rota.sched.model.policy import Duration, Reacting, Retry, positive
 from rota.sched.model.request import Submission, new_job
+from rota.sched.model.retry_and_policy import Duration, Reacting, Retry, positive
 from rota.sched.timing.calendars import Calendar, Days, check_own_name
 from rota.sched.timing.schedule import Schedule
 lazy from rota.sched.apps.running import Running

@@ -1,7 +1,7 @@
 """The only place at which Rota replaces a function of Python or of another library.
 
 A replacement affects all code in the user's process. So each one needs a reason why no public hook can do its work, and
-is installed only when its feature is in use. A test fails if any other function changes, or if there are more than eight.
+is installed only when its feature is in use. A test fails if any other function changes.
 """
 
 from collections.abc import Callable

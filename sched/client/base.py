@@ -19,7 +19,7 @@ lazy from rota.sched.client import tenants
 lazy from rota.sched.client.lists import AsyncRows, Listing, Rows
 lazy from rota.sched.client.plans import Plan
 lazy from rota.sched.client.stream_poller import poller_of
-lazy from rota.sched.model.policy import Duration
+lazy from rota.sched.model.retry_and_policy import Duration
 lazy from rota.sched.store.common.tenant_store import of_tenant
 lazy from rota.sched.store.features import Watcher
 

@@ -24,7 +24,7 @@ from rota.sched.model.dead import PORTION, mentions
 from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.names import find_handler, unknown
-from rota.sched.model.policy import stored_field
+from rota.sched.model.retry_and_policy import stored_field
 from rota.sched.model.states import STATES
 from rota.sched.store.common.changes.cancel_many import cancel_idle, target_of
 from rota.sched.store.transaction import Queries, Transaction, transaction

@@ -27,7 +27,7 @@ lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.client.lists import AsyncRows, Listing, Rows
 lazy from rota.sched.client.plans import Plan
 lazy from rota.sched.client.streams import AsyncStream, Stream
-lazy from rota.sched.model.policy import Duration
+lazy from rota.sched.model.retry_and_policy import Duration
 
 __all__ = ["AsyncClient", "Client", "JobRef", "Submission"]
 

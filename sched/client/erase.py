@@ -20,8 +20,8 @@ from rota.sched.model.limits import EnforceLimits, PauseLimit
 from rota.sched.store.common.erase import BATCH, Erasure, Selection
 from rota.sched.store.transaction import transaction
 lazy from rota.sched.client.plans import Plan
-lazy from rota.sched.model.erase import Erased, EraseProgress
-lazy from rota.sched.model.policy import Duration
+lazy from rota.sched.model.erase_report import Erased, EraseProgress
+lazy from rota.sched.model.retry_and_policy import Duration
 lazy from rota.sched.store.protocol import Store
 
 ROUNDS = 10

@@ -10,7 +10,7 @@ from rota.sched.client.plans import Plan
 lazy from rota.sched.client.members import outlasting_begun
 lazy from rota.sched.model.edits import Pause
 lazy from rota.sched.model.limits import ALL_QUEUES, EnforceLimits, PauseLimit, SetLimit, UnsetLimit, check_limit_name
-lazy from rota.sched.model.policy import Duration, positive
+lazy from rota.sched.model.retry_and_policy import Duration, positive
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.views import Filter, LimitRow
 lazy from rota.sched.timing.schedule import Schedule

@@ -7,7 +7,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.client.show import naming
 from rota.sched.store.common.calendars import bound
 from rota.sched.store.transaction import transaction
-from rota.sched.timing.plan import advance_all
+from rota.sched.timing.due_ticks import advance_all
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import check_tick_count, ticks_from
 lazy from rota.sched.client.plans import Plan

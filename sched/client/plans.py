@@ -14,8 +14,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, TypeVar
 
-from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import NotMigrated, Refused, RotaError, Unreachable
+from rota.sched.base.random_generator import CHANCE
 from rota.sched.client.alarm import Nap
 from rota.sched.handlers.context import CURRENT, REPORTING
 from rota.sched.model.job import JobRef, NewJob

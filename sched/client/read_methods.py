@@ -21,7 +21,7 @@ lazy from rota.sched.model.approvals import Approval
 lazy from rota.sched.model.filters import JobKeywords, RunKeywords
 lazy from rota.sched.model.job import JobRef
 lazy from rota.sched.model.needs import BatchMember
-lazy from rota.sched.model.policy import Duration
+lazy from rota.sched.model.retry_and_policy import Duration
 lazy from rota.sched.model.states import Outcome, State
 lazy from rota.sched.model.trends import HandlerFigures
 lazy from rota.sched.store.status import StatusView

@@ -18,7 +18,7 @@ from rota.sched.model.results import name_of
 from rota.sched.model.streams import Page, StreamItem, StreamPosition
 lazy from rota.sched.base.ids import RunKey
 lazy from rota.sched.model.job import JobRef
-lazy from rota.sched.model.policy import Duration
+lazy from rota.sched.model.retry_and_policy import Duration
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.views import Row
 

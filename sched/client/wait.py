@@ -25,7 +25,7 @@ from rota.sched.store.views import Filter, JobView, Row
 lazy from rota.sched.client.explain import explaining
 lazy from rota.sched.handlers.handler import Handler
 lazy from rota.sched.model.job import JobRef
-lazy from rota.sched.model.policy import Duration
+lazy from rota.sched.model.retry_and_policy import Duration
 lazy from rota.sched.store.features import Watcher
 lazy from rota.sched.store.protocol import Store
 

@@ -36,11 +36,11 @@ lazy from rota.sched.model.edits import (
     Triggered,
     Update,
 )
-lazy from rota.sched.model.erase import Erased, EraseProgress
+lazy from rota.sched.model.erase_report import Erased, EraseProgress
 lazy from rota.sched.model.filters import RunKeywords, Which
 lazy from rota.sched.model.job import Call, JobRef
-lazy from rota.sched.model.policy import Duration
 lazy from rota.sched.model.request import Options, Parts, Submittable
+lazy from rota.sched.model.retry_and_policy import Duration
 lazy from rota.sched.model.states import State
 lazy from rota.sched.model.steps import Signalled, new_signal
 lazy from rota.sched.store.common.steps import send_signal

@@ -13,8 +13,8 @@ lazy import sqlalchemy as sa
 lazy from rota.sched.model.job import Call, JobRef
 lazy from rota.sched.model.limits import Limit
 lazy from rota.sched.model.needs import BatchMember
-lazy from rota.sched.model.policy import Duration
 lazy from rota.sched.model.request import Options, Submittable
+lazy from rota.sched.model.retry_and_policy import Duration
 lazy from rota.sched.timing.schedule import When
 lazy from sqlalchemy.ext.asyncio import AsyncConnection
 

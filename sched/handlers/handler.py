@@ -22,12 +22,12 @@ from rota.sched.handlers.together import Items, Together
 from rota.sched.model.job import Call, Origin
 from rota.sched.model.limits import Limit
 from rota.sched.model.limits.cost import Cost, check_cost
-from rota.sched.model.policy import DEFAULTS, Duration, Retry, check_priority, given, is_instant, positive
+from rota.sched.model.retry_and_policy import DEFAULTS, Duration, Retry, check_priority, given, is_instant, positive
 lazy from rota.sched.handlers.context import Context
 lazy from rota.sched.handlers.hooks import Hook
-lazy from rota.sched.model.late import LateRun
 lazy from rota.sched.model.on_cancel import CancelledRun
 lazy from rota.sched.model.on_dead import DeadRun
+lazy from rota.sched.model.on_late import LateRun
 
 Isolate = Literal["process"]
 Reaction = Literal["on_dead", "on_cancel", "on_late"]

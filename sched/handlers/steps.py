@@ -9,7 +9,7 @@ from typing import Any
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.handlers.callables import called
-from rota.sched.model.policy import Retry
+from rota.sched.model.retry_and_policy import Retry
 
 _RETRY = "_rota_retry"
 

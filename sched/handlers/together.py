@@ -18,7 +18,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.handlers.annotations import Unknown
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.handlers.signature import hint_of, parameters, return_hint, wants_context
-lazy from rota.sched.model.policy import Duration
+lazy from rota.sched.model.retry_and_policy import Duration
 
 LARGEST = 1000
 

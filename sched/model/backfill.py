@@ -22,7 +22,7 @@ from rota.sched.model.attempts import ACTED_OUTSIDE
 from rota.sched.model.former_times import times_since
 from rota.sched.model.states import STATES
 from rota.sched.timing.backlog import Backlog
-from rota.sched.timing.plan import Skipped
+from rota.sched.timing.due_ticks import Skipped
 from rota.sched.timing.ticks import nominal_of, ticks_after
 from rota.sched.timing.zones import instant_in
 lazy from rota.sched.base.ids import RunKey

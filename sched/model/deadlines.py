@@ -19,9 +19,9 @@ from typing import NamedTuple
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.stored_words import Skip
-from rota.sched.model.policy import policy, stored_field
+from rota.sched.model.retry_and_policy import policy, stored_field
 from rota.sched.timing.backlog import Backlog
-from rota.sched.timing.plan import sum_missed
+from rota.sched.timing.due_ticks import sum_missed
 from rota.sched.timing.recompute import by_current_rules
 from rota.sched.timing.ticks import next_tick
 lazy from rota.sched.timing.schedule import Schedule

@@ -14,8 +14,8 @@ from rota.sched.base import storable
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import UsageError
 from rota.sched.model.edits import Definition, Update, differences
-from rota.sched.model.policy import NO_POLICY, NUMBERS, OWN, Policy
 from rota.sched.model.request import stored_text
+from rota.sched.model.retry_and_policy import NO_POLICY, NUMBERS, OWN, Policy
 from rota.sched.timing.backlog import Backlog
 from rota.sched.timing.calendars import Calendar, is_code
 from rota.sched.timing.schedule import Schedule, as_given

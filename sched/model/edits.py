@@ -20,10 +20,10 @@ from rota.sched.base.sizes import ARGS_LIMIT, HIGHEST_LIMIT, LEFT_OUT, for_recor
 from rota.sched.base.storable import loads, same
 from rota.sched.model import request as requests
 from rota.sched.model.hosted_tasks import ENVELOPES, changed_names, find_task
-from rota.sched.model.policy import OWN, Policy, given
+from rota.sched.model.retry_and_policy import OWN, Policy, given
 from rota.sched.timing.advice import warn_of_exclusions
-from rota.sched.timing.policies import warn_about
 from rota.sched.timing.schedule import KINDS, Once, Schedule, When, in_local_time, when_from_json
+from rota.sched.timing.schedule_policies import warn_about
 from rota.sched.timing.ticks import ticks_from
 from rota.sched.timing.zones import zone
 lazy from rota.sched.model.access import Sender

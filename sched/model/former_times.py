@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.declared_schedules import schedule_in
-from rota.sched.timing.business_days import FARTHEST
 from rota.sched.timing.calendars import Calendar
 from rota.sched.timing.edit import RULES, Switch
+from rota.sched.timing.roll_ticks import FARTHEST
 from rota.sched.timing.ticks import next_tick, ticks_after
 from rota.sched.timing.zones import instant_of, zone
 lazy from rota.sched.timing.schedule import Schedule

@@ -8,7 +8,7 @@ from rota.sched.base import submitter
 from rota.sched.base.errors import Conflict
 from rota.sched.base.shell import argument
 from rota.sched.base.stored_words import REPLACES
-from rota.sched.model.policy import NO_POLICY, Deadline, Duration, Policy, Reacting, Retry
+from rota.sched.model.retry_and_policy import NO_POLICY, Deadline, Duration, Policy, Reacting, Retry
 from rota.sched.model.secret_requests import differs_only_in_key
 from rota.sched.timing.schedule import Once, Schedule, When
 lazy from rota.sched.model.steps import NewSignal

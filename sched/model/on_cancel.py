@@ -19,7 +19,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.base.stored_words import REPLACES
 from rota.sched.model.children import Outcome
 from rota.sched.model.on_dead import ReportedRun, policy_of, reaction, report
-from rota.sched.model.policy import Policy
+from rota.sched.model.retry_and_policy import Policy
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.model.names import Announced
 lazy from rota.sched.model.run import Run

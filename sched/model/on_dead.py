@@ -16,7 +16,7 @@ from rota.sched.base.ids import new_job_id
 from rota.sched.base.tracing import checked
 from rota.sched.model.attempts import LOG
 from rota.sched.model.job import NewJob
-from rota.sched.model.policy import MOST_URGENT, Policy
+from rota.sched.model.retry_and_policy import MOST_URGENT, Policy
 from rota.sched.timing.schedule import Once
 lazy from rota.sched.model.names import Announced
 lazy from rota.sched.model.run import Run

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.declared_schedules import schedule_in
-from rota.sched.timing.plan import advance_all
+from rota.sched.timing.due_ticks import advance_all
 
 
 class AtResume(NamedTuple):

@@ -15,7 +15,7 @@ from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.base.errors import RotaError
 from rota.sched.base.stored_words import BY_OVERLAP
 from rota.sched.timing.calendars import Calendar, is_code
-from rota.sched.timing.plan import GRACE, Advance, NewRun, advance, due_time, new_run, skips_late, sum_missed
+from rota.sched.timing.due_ticks import GRACE, Advance, NewRun, advance, due_time, new_run, skips_late, sum_missed
 from rota.sched.timing.recompute import by_current_rules, corrected, kept_from, ran_early, zone_mark
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import first_tick, jitter_of, next_tick

@@ -27,7 +27,18 @@ from rota.sched.model.job import Call, NewJob, OnConflict
 from rota.sched.model.job import Options as Options  # noqa: PLC0414 - other modules import it from here
 from rota.sched.model.job_graph import JobGraph, Known
 from rota.sched.model.order import order_fields
-from rota.sched.model.policy import NO_POLICY, OWN, Deadline, Duration, Policy, Reacting, Retry, given, policy, positive
+from rota.sched.model.retry_and_policy import (
+    NO_POLICY,
+    OWN,
+    Deadline,
+    Duration,
+    Policy,
+    Reacting,
+    Retry,
+    given,
+    policy,
+    positive,
+)
 from rota.sched.model.secret_requests import stamped
 from rota.sched.model.steps import check_name as check_signal_name
 from rota.sched.model.steps import new_signal
@@ -37,7 +48,7 @@ from rota.sched.model.submission import check_known
 from rota.sched.timing.advice import warn_of_exclusions
 from rota.sched.timing.schedule import Misfire, Once, Schedule, When, as_given
 lazy from rota.sched.timing.calendars import Calendar
-lazy from rota.sched.timing.policies import DstGap, DstOverlap, Overlap, Roll
+lazy from rota.sched.timing.schedule_policies import DstGap, DstOverlap, Overlap, Roll
 
 SCOPE_LIMIT = 600
 REASON_LIMIT = 500

@@ -36,7 +36,7 @@ from rota.sched.model.attempts import (
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits.gates import JOB, only_alone
 from rota.sched.model.lost_messages import is_passed, queued_at
-from rota.sched.model.policy import from_columns
+from rota.sched.model.retry_and_policy import from_columns
 from rota.sched.model.states import DRAINING, STATES, Outcome, State, is_idle, is_pending, lose
 from rota.sched.model.urgent import priority_of
 from rota.sched.model.waits import WaitsFor

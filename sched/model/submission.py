@@ -9,7 +9,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.model.job import Call, OnConflict, Options
 from rota.sched.model.needs import listed
 from rota.sched.timing.schedule import Once, When
-lazy from rota.sched.model.policy import Deadline, Duration, Reacting, Retry
+lazy from rota.sched.model.retry_and_policy import Deadline, Duration, Reacting, Retry
 
 
 class KeywordOptions(TypedDict, total=False):

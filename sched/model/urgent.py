@@ -8,7 +8,7 @@ import json
 from collections.abc import Mapping
 from typing import Literal, NamedTuple
 
-from rota.sched.model.policy import MOST_URGENT, stored_field
+from rota.sched.model.retry_and_policy import MOST_URGENT, stored_field
 
 PRIORITIES = range(MOST_URGENT, 0, -1)
 """The priorities of urgent jobs, the highest first."""

@@ -14,8 +14,8 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, NoReturn
 lazy import fcntl
 
-from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import StoreFault, Unreachable
+from rota.sched.base.random_generator import CHANCE
 
 log = logging.getLogger(__name__)
 

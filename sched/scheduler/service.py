@@ -24,18 +24,18 @@ from rota.sched.gateway.events import publish_events
 from rota.sched.gateway.ingest import Ingest
 from rota.sched.gateway.notices import publish_notices
 from rota.sched.model.metrics import run_seconds
-from rota.sched.node import broker_checks, monitor
+from rota.sched.node import broker_checks, health_server
 from rota.sched.node.direct_url import require_direct
 from rota.sched.node.heartbeat import Heartbeat, Lease, join
 from rota.sched.node.lifecycle import every, rejoining, stop_on_signals, tolerant, until_first
-from rota.sched.node.same_server import SameServer
+from rota.sched.node.same_broker import SameServer
 from rota.sched.node.stats import Stats
 from rota.sched.scheduler import unread_signals
-from rota.sched.scheduler.alerts import check_deadlines
 from rota.sched.scheduler.claims import scheduling_of, watermarks
 from rota.sched.scheduler.dead_letters import Collector
 from rota.sched.scheduler.dispatch import Bundler, Dispatcher
 from rota.sched.scheduler.handler_defaults import HandlerDefaults
+from rota.sched.scheduler.late_alerts import check_deadlines
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.scheduler.waiters import Waiters
 from rota.sched.store import open_store
@@ -96,8 +96,8 @@ class Scheduler:
         self._defaults = HandlerDefaults(self._store, self._housekeeping_connection)
         self.stats = Stats()
         if settings.metrics:
-            collector = monitor.Collector(self.stats, "scheduler")
-            monitor.open_port(settings.metrics, collector, lambda: monitor.health(self.stats))
+            collector = health_server.Collector(self.stats, "scheduler")
+            health_server.open_port(settings.metrics, collector, lambda: health_server.health(self.stats))
         broker = open_broker(
             settings.broker, settings.namespace, store=settings.store, lease=settings.lease, connections=connections
         )

@@ -7,8 +7,8 @@ from typing import Any
 
 from rota.sched.node.settings import Settings
 from rota.sched.scheduler import unread_signals
-from rota.sched.scheduler.alerts import check_deadlines
 from rota.sched.scheduler.claims import scheduling_of, watermarks
+from rota.sched.scheduler.late_alerts import check_deadlines
 from rota.sched.store.common.late_runs import next_check
 from rota.sched.store.common.needs.waiters import settle_all
 from rota.sched.store.common.urgent import due_lanes

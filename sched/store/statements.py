@@ -10,15 +10,15 @@ lazy from rota.sched.model.access import Sender
 lazy from rota.sched.model.children import ChildCall
 lazy from rota.sched.model.dead import DeadFilter, DeadRow
 lazy from rota.sched.model.edits import Cancel, Cancelled, Paused
-lazy from rota.sched.model.expect import Expected
 lazy from rota.sched.model.job import JobRef, NewJob
 lazy from rota.sched.model.limits import StoredLimit
 lazy from rota.sched.model.limits.admission import HeldGroup, Slot
 lazy from rota.sched.model.limits.held_runs import HeldRun
-lazy from rota.sched.model.limits.pace import LatestStart
+lazy from rota.sched.model.limits.rates_at_start import LatestStart
 lazy from rota.sched.model.names import Announced, Clash, HandlerRow
 lazy from rota.sched.model.needs import Branch, Edge, Failure, OpenEdge
 lazy from rota.sched.model.order import First, LineEntry
+lazy from rota.sched.model.overdue import Expected
 lazy from rota.sched.model.planning import TickPlan
 lazy from rota.sched.model.steps import NewSignal, Step, Unread, Verdict
 lazy from rota.sched.model.urgent import Kind, Rooms, UrgentLane
@@ -141,7 +141,7 @@ class Statements(Protocol):
         """The runs that use up room in their limits, because they are published or running. Counted by group."""
 
     def latest_starts(self, scopes: Collection[str]) -> Queries[dict[str, tuple[float, float]]]:
-        """The Unix time and the cost of the latest start in each scope: a rate limit, or one key of it (`pace.py`).
+        """The Unix time and the cost of the latest start in each scope: a rate limit, or one key of it (`rates_at_start.py`).
 
         Leaves out future times.
         """
@@ -244,7 +244,7 @@ class Statements(Protocol):
         """
 
     def keep_starts(self, seconds: float) -> Queries[None]:
-        """Keeps each latest start (`pace.py`) until it is at least this old, because a rate may have become slower."""
+        """Keeps each latest start (`rates_at_start.py`) until it is at least this old, because a rate may have become slower."""
 
     def named_limits(self, names: Collection[str]) -> Queries[dict[str, StoredLimit]]:
         """The limits with these names, as far as they exist."""

@@ -7,7 +7,7 @@ from itertools import pairwise
 
 from rota.sched.base.user_warnings import warn_user
 from rota.sched.timing.cron import Cron, days_of, parse
-from rota.sched.timing.fields import LAST
+from rota.sched.timing.cron_fields import LAST
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import MOST_TICKS, first_ticks
 from rota.sched.timing.zones import zone

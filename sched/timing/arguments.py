@@ -9,7 +9,7 @@ from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.user_warnings import warn_user
 from rota.sched.timing.cron import parse
-from rota.sched.timing.fields import short_names
+from rota.sched.timing.cron_fields import short_names
 
 LONGEST = 1_000
 """The longest expression or name, in characters."""

@@ -16,7 +16,7 @@ from datetime import datetime
 from functools import lru_cache
 
 from rota.sched.base.errors import UsageError
-from rota.sched.timing.fields import FIELDS, LAST, Field, read_field
+from rota.sched.timing.cron_fields import FIELDS, LAST, Field, read_field
 
 # Recognizes expressions of other schedulers, and suggests the form that works here.
 # Quartz, AWS and similar schedulers use `?`, a year field, and weekday numbers that start with Sunday as 1. Rota does not guess: it

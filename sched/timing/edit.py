@@ -24,8 +24,8 @@ from typing import NamedTuple
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.backlog import Backlog
+from rota.sched.timing.due_ticks import Advance, Skipped, advance_all, due_time, new_run, sum_missed
 from rota.sched.timing.periods import Period, local, nominal, period_of
-from rota.sched.timing.plan import Advance, Skipped, advance_all, due_time, new_run, sum_missed
 from rota.sched.timing.recompute import ran_early
 from rota.sched.timing.schedule import KINDS, Schedule
 from rota.sched.timing.ticks import first_tick, next_tick, previous

@@ -14,7 +14,7 @@ from datetime import date, datetime, timedelta
 from functools import partial
 from typing import NamedTuple
 
-from rota.sched.timing.plan import due_time
+from rota.sched.timing.due_ticks import due_time
 from rota.sched.timing.ticks import next_tick, nominal_times, previous, recomputed, ticks_after
 from rota.sched.timing.zones import period, zone, zone_source
 lazy from rota.sched.timing.calendars import Calendar

@@ -5,14 +5,14 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from rota.sched.base.errors import UsageError
-from rota.sched.timing.business_days import BusinessDay, Rolled
 from rota.sched.timing.cron import Cron, parse
+from rota.sched.timing.roll_ticks import BusinessDay, Rolled
 from rota.sched.timing.times import SECOND, Between, Days, Expressions, Months, Times, Without
 from rota.sched.timing.zones import zone
 lazy from rota.sched.timing.calendars import Calendar
-lazy from rota.sched.timing.policies import DstGap, DstOverlap, Roll
 lazy from rota.sched.timing.rrule import recurrence
 lazy from rota.sched.timing.schedule import Schedule
+lazy from rota.sched.timing.schedule_policies import DstGap, DstOverlap, Roll
 
 _MARGIN = 3
 """The days by which a local date can differ from that in UTC, with the day that a search near a clock change looks back."""

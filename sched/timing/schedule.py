@@ -14,7 +14,7 @@ from rota.sched.base.durations import delay_seconds, duration_text, rfc3339, sec
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.arguments import LONGEST, chooses_days, cron_texts, excluded, months_in
 from rota.sched.timing.calendars import Calendar, is_code, of_code
-from rota.sched.timing.policies import MISFIRE, DstGap, DstOverlap, Overlap, Roll, misfires, warn_about
+from rota.sched.timing.schedule_policies import MISFIRE, DstGap, DstOverlap, Overlap, Roll, misfires, warn_about
 from rota.sched.timing.zones import instant_in, instant_of, zone, zone_names
 lazy from rota.sched.timing.rrule import check, read
 lazy from rota.sched.timing.ticks import check_tick_count, first_ticks

@@ -19,8 +19,8 @@ from typing import NamedTuple
 from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import UsageError
-from rota.sched.timing.business_days import FARTHEST, Rolled
 from rota.sched.timing.cron import YEARS
+from rota.sched.timing.roll_ticks import FARTHEST, Rolled
 from rota.sched.timing.rules import Rule, rules_of
 from rota.sched.timing.zones import Period, both_folds, changes, instant_of, period, zone
 lazy from rota.sched.timing.schedule import Schedule

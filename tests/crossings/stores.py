@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from unittest.mock import patch
 
 from rota.sched.base import ids
-from rota.sched.base.chance import CHANCE
+from rota.sched.base.random_generator import CHANCE
 from rota.sched.scheduler import claims, pacing
 from rota.sched.store import open_store
 from rota.sched.store.lane_store import START as LONG_AGO

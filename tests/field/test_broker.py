@@ -219,7 +219,7 @@ def held(fleet):
 
 def test_brk_13_runs_for_a_queue_without_a_leader_wait_in_the_store(node, node_url, store_url, tmp_path):
     """The queue's only Raft node is stopped and restarted, as in a cluster that loses its majority. In between, the scheduler
-    that has published to it is killed. Without `adopt` in LOST (sched/store/postgres/upkeep/sweep.py), its messages are lost.
+    that has published to it is killed. Without `adopt` in LOST (sched/store/postgres/upkeep/sweep_dead_nodes.py), its messages are lost.
     """
     name = f"{urlsplit(node_url).path[1:]}_{QUEUE}"
     server = f"{{'{name}', node()}}"

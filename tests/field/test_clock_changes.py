@@ -144,7 +144,7 @@ def test_dst_19_a_midnight_that_occurs_twice_runs_once_with_its_own_date():
 
 
 def test_dst_21_the_behaviour_at_a_change_can_be_chosen_and_previewed():
-    """Without `clock_changes` (sched/timing/compare.py), users see the effect only when it happens."""
+    """Without `clock_changes` (sched/timing/compare_policies.py), users see the effect only when it happens."""
 
     def shown(expression):
         args = [expression, "--tz", "America/New_York", "--after", "2027-01-01T00:00:00Z", "--around-dst", "--json"]

@@ -103,7 +103,7 @@ def test_crn_13_the_search_for_a_date_that_never_comes_ends(expression):
 
 
 def test_crn_14_a_descending_range_wraps_around_in_every_field():
-    """Without `_range` (sched/timing/fields.py), croniter would apply steps differently, and 5-5 would match everything."""
+    """Without `_range` (sched/timing/cron_fields.py), croniter would apply steps differently, and 5-5 would match everything."""
     assert ticks("0 8 * * FRI-MON", "UTC", NEW_YEAR, 5) == [f"2027-01-0{day}T08:00" for day in (1, 2, 3, 4, 8)]
     assert ticks("0 8 * * 5-1", "UTC", NEW_YEAR, 5) == ticks("0 8 * * fri-mon", "UTC", NEW_YEAR, 5)
     assert ticks("0 22-2/3 * * *", "UTC", NEW_YEAR, 3) == ["2027-01-01T01:00", "2027-01-01T22:00", "2027-01-02T01:00"]
@@ -112,14 +112,14 @@ def test_crn_14_a_descending_range_wraps_around_in_every_field():
 
 
 def test_crn_16_steps_from_tuesday_never_include_sunday():
-    """`croniter.expand` (sched/timing/fields.py) ends steps on Saturday. A range up to 7 would add Sundays."""
+    """`croniter.expand` (sched/timing/cron_fields.py) ends steps on Saturday. A range up to 7 would add Sundays."""
     assert ticks("0 9 * * 2/2", "UTC", NEW_YEAR, 5) == [
         f"2027-01-{day}T09:00" for day in ("02", "05", "07", "09", "12")
     ]
 
 
 def test_crn_17_seven_is_sunday_and_counts_once():
-    """Without 7 in the bounds of the day of week (`_BOUNDS` in sched/timing/fields.py), 7 is rejected."""
+    """Without 7 in the bounds of the day of week (`_BOUNDS` in sched/timing/cron_fields.py), 7 is rejected."""
     sundays = ["2027-01-03T00:00", "2027-01-10T00:00", "2027-01-17T00:00"]
     assert ticks("0 0 * * 7", "UTC", NEW_YEAR, 3) == ticks("0 0 * * 0,7", "UTC", NEW_YEAR, 3) == sundays
     assert ticks("0 0 * * 5-7", "UTC", NEW_YEAR, 3) == ["2027-01-02T00:00", "2027-01-03T00:00", "2027-01-08T00:00"]
@@ -127,7 +127,7 @@ def test_crn_17_seven_is_sunday_and_counts_once():
 
 
 def test_crn_19_a_list_that_contains_a_space_is_not_read_as_six_fields():
-    """Without the check for an empty part in `read_field` (sched/timing/fields.py), the list becomes a different schedule."""
+    """Without the check for an empty part in `read_field` (sched/timing/cron_fields.py), the list becomes a different schedule."""
     assert error_of("0 22, 10 * * *") == (
         "cron expression '0 22, 10 * * *': '22,' in the minute has a comma without a value next to it"
     )

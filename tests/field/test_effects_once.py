@@ -18,7 +18,7 @@ POINTS = ("before the effect", "before the commit", "after the block", "before t
 def test_eoe_01_a_run_whose_worker_dies_between_effect_record_and_ack_has_one_effect(field):
     """One job dies at each point, alone in its process. The parent process replaces its dead children.
 
-    Without REQUEUE (sched/store/postgres/upkeep/sweep.py), jobs that had not committed never have their effect.
+    Without REQUEUE (sched/store/postgres/upkeep/sweep_dead_nodes.py), jobs that had not committed never have their effect.
     """
     field.start("scheduler")
     field.start("worker", "--processes", "2", "--concurrency", "1")

@@ -25,7 +25,7 @@ LIVE = "select state = 'live' from rota.member where pid = %s order by id desc l
 
 @pytest.mark.tier("long")
 def test_lse_01_a_killed_worker_neither_loses_nor_repeats_an_effect(field):
-    """Without REQUEUE (sched/store/postgres/upkeep/sweep.py), the run never begins again."""
+    """Without REQUEUE (sched/store/postgres/upkeep/sweep_dead_nodes.py), the run never begins again."""
     field.start("scheduler")
     worker = field.start("worker")
     field.until_working()
@@ -45,7 +45,7 @@ def test_lse_01_a_killed_worker_neither_loses_nor_repeats_an_effect(field):
 
 
 def test_lse_18_every_run_ends_after_crashes_of_the_store_and_of_workers(make_postgres, broker_url, tmp_path):
-    """Without LOST (sched/store/postgres/upkeep/sweep.py), the runs of the killed worker stay in state running for ever."""
+    """Without LOST (sched/store/postgres/upkeep/sweep_dead_nodes.py), the runs of the killed worker stay in state running for ever."""
     server = make_postgres()
     open_store(server.url).migrate()
     with closing(Field(server.url, broker_url, tmp_path)) as field:
@@ -168,7 +168,7 @@ def test_lse_12_a_zombie_that_wakes_up_cannot_commit_end_or_retry_a_run(field):
 
 
 def test_lse_03_recovery_is_taken_over_when_its_scheduler_dies_in_the_middle(cluster, store_url):
-    """Without `skip locked` in TAKE_DUTY (sched/store/postgres/upkeep/sweep.py), other schedulers wait for its lock."""
+    """Without `skip locked` in TAKE_DUTY (sched/store/postgres/upkeep/sweep_dead_nodes.py), other schedulers wait for its lock."""
     scheduler, worker, _, begun = cluster.started()
     cluster.testbed.silence(worker)
     with closing(psycopg.connect(store_url)) as holder:
@@ -182,7 +182,7 @@ def test_lse_03_recovery_is_taken_over_when_its_scheduler_dies_in_the_middle(clu
 
 def test_lse_04_thousands_of_runs_without_a_live_owner_are_found(cluster):
     """They began months ago, and their handlers and queues are unknown. Their owners died long ago, so without LOST
-    (sched/store/postgres/upkeep/sweep.py) they would stay in state running for ever.
+    (sched/store/postgres/upkeep/sweep_dead_nodes.py) they would stay in state running for ever.
     """
     scheduler = cluster.join()
     cluster.sql(
@@ -198,7 +198,7 @@ def test_lse_04_thousands_of_runs_without_a_live_owner_are_found(cluster):
 
 
 def test_lse_06_no_run_is_too_long_while_its_worker_is_alive(cluster):
-    """The run takes a month. Without `w.id is null` in LOST (sched/store/postgres/upkeep/sweep.py), recovery takes it from its
+    """The run takes a month. Without `w.id is null` in LOST (sched/store/postgres/upkeep/sweep_dead_nodes.py), recovery takes it from its
     worker.
     """
     scheduler, _, _, begun = cluster.started()
@@ -209,7 +209,7 @@ def test_lse_06_no_run_is_too_long_while_its_worker_is_alive(cluster):
 
 
 def test_lse_09_a_run_whose_worker_was_lost_does_not_block_its_schedule(cluster):
-    """With `overlap=skip`, a live run blocks later ticks. Without REQUEUE (sched/store/postgres/upkeep/sweep.py), the lost run never
+    """With `overlap=skip`, a live run blocks later ticks. Without REQUEUE (sched/store/postgres/upkeep/sweep_dead_nodes.py), the lost run never
     ends, and every later tick is skipped.
     """
     scheduler, lost, worker = cluster.join(), cluster.join("worker"), cluster.join("worker")

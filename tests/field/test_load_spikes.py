@@ -9,8 +9,8 @@ import pytest
 from field_app import spans
 from rota import Client, at
 from rota.sched.broker.topology import work_queue
+from rota.sched.timing.due_ticks import advance
 from rota.sched.timing.forecast import Planned, load
-from rota.sched.timing.plan import advance
 from rota.sched.timing.schedule import cron, every
 from rota.sched.timing.ticks import jitter_of, next_tick
 

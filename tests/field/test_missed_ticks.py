@@ -33,7 +33,7 @@ def client(year):
 
 @pytest.mark.parametrize("outage", [101 * MINUTE, 3 * DAY])
 async def test_mis_01_the_next_tick_fires_after_more_than_a_hundred_missed_ones(year, outage):
-    """Without `_limit(schedule)` in `_choose` (sched/timing/plan.py), all ticks of three days run."""
+    """Without `_limit(schedule)` in `_choose` (sched/timing/due_ticks.py), all ticks of three days run."""
     await year.begin()
     jobs = {
         misfire: year.submit(cron("* * * * *", misfire=misfire, catchup_limit=40))
@@ -72,7 +72,7 @@ async def test_mis_02_a_shorter_period_adds_no_missed_ticks_for_the_time_before_
 @pytest.mark.parametrize("overlap", ["allow", "skip"])
 async def test_mis_04_a_day_offline_causes_no_storm_of_runs(year, overlap):
     """144 ticks are missed. Without `catchup_limit`, all of them would run. Without `due.latest(1)` for run_latest in MISFIRE
-    (sched/timing/policies.py), none would run as the latest.
+    (sched/timing/schedule_policies.py), none would run as the latest.
     """
     await year.begin()
     jobs = {
@@ -91,7 +91,7 @@ async def test_mis_04_a_day_offline_causes_no_storm_of_runs(year, overlap):
 
 
 async def test_mis_05_a_nightly_job_does_not_start_during_the_day(year):
-    """Without `if on_time else []` of `skip` in MISFIRE (sched/timing/policies.py), all of them run at ten."""
+    """Without `if on_time else []` of `skip` in MISFIRE (sched/timing/schedule_policies.py), all of them run at ten."""
     await year.begin()
     policies = {
         "skip": {"misfire": "skip"},
@@ -150,7 +150,7 @@ async def test_mis_11_late_polls_miss_no_minute(year):
 async def test_mis_16_long_runs_do_not_delay_later_ticks(year):
     """Each run takes four hours, and each poll is some minutes late.
 
-    With `next_tick(schedule, now, now)` in `_due` (sched/timing/plan.py), the next interval would begin at the claim.
+    With `next_tick(schedule, now, now)` in `_due` (sched/timing/due_ticks.py), the next interval would begin at the claim.
     """
     year.clock.set(MONDAY - DAY + HOUR)
     await year.begin()
@@ -169,7 +169,7 @@ async def test_mis_16_long_runs_do_not_delay_later_ticks(year):
 async def test_mis_17_a_scheduler_that_is_too_slow_skips_old_ticks_and_catches_up(year):
     """For five minutes, a hundred ticks a minute are due, but only fifty are claimed. Older ones are skipped and counted.
 
-    `_left` (sched/timing/plan.py) reports the ticks before the first one that runs. Otherwise, they would vanish without a
+    `_left` (sched/timing/due_ticks.py) reports the ticks before the first one that runs. Otherwise, they would vanish without a
     record.
     """
     await year.begin()

@@ -61,7 +61,7 @@ COMMITS = {
 
 def test_pgc_06_a_commit_whose_answer_is_lost_has_one_effect(store_url, broker_url, tmp_path):
     """Without UNDO_REPEATED (sched/store/postgres/jobs/submit.py), a job runs twice. Some run never ends without `adopt` in LOST
-    (sched/store/postgres/upkeep/sweep.py), `redispatch=True` in `compare` (sched/store/postgres/runs/begin_and_end.py), or
+    (sched/store/postgres/upkeep/sweep_dead_nodes.py), `redispatch=True` in `compare` (sched/store/postgres/runs/begin_and_end.py), or
     `self._explain(attempt.delivered, standing)` (workers/pipeline.py).
     """
     with LostCommits(store_url, COMMITS, 2) as relay, fleet_on(store_url, broker_url, tmp_path) as fleet:
@@ -187,7 +187,7 @@ def go_back(fleet):
 
 
 def test_pgc_04_a_run_that_waits_again_after_a_failover_is_found_without_its_message(store_url, broker_url, tmp_path):
-    """Without the last branch of LOST (sched/store/postgres/upkeep/sweep.py), the run waits for ever."""
+    """Without the last branch of LOST (sched/store/postgres/upkeep/sweep_dead_nodes.py), the run waits for ever."""
     with fleet_on(store_url, broker_url, tmp_path) as fleet:
         fleet.env["ROTA_RECONCILE_AFTER"] = "2"
         fleet.start("scheduler")

@@ -73,7 +73,7 @@ def test_pgl_01_a_transaction_that_deadlocks_with_another_application_is_retried
 def test_pgl_03_a_confirm_that_comes_after_the_end_of_a_run_undoes_nothing(cluster):
     """Before their messages are confirmed, one run has ended and another one is running. Then their scheduler is lost.
 
-    Without `r.state = 'running'` in LOST (sched/store/postgres/upkeep/sweep.py), the running one is dispatched again.
+    Without `r.state = 'running'` in LOST (sched/store/postgres/upkeep/sweep_dead_nodes.py), the running one is dispatched again.
     """
     old, other, worker = cluster.join(), cluster.join(), cluster.join("worker")
     cluster.submit(cluster.job(), cluster.job())

@@ -12,7 +12,7 @@ from rota.sched.model.attempts import End
 
 @pytest.mark.parametrize("attempt", [16, 17, 40, 46, 47, 63, 64, 1024, 1025, 1999])
 def test_rty_01_rty_02_the_delay_is_capped_without_overflow_and_the_run_stays_valid(cluster, attempt):
-    """Without `min(max(failures, 1) - 1, 64)` (sched/model/policy.py), the power overflows."""
+    """Without `min(max(failures, 1) - 1, 64)` (sched/model/retry_and_policy.py), the power overflows."""
     *_, begun = cluster.started()
     cluster.sql("update rota.run set attempt = %s", attempt)
     policy = Retry(attempts=2000, base=5, cap="1h")
@@ -41,7 +41,7 @@ def test_rty_08_a_retry_waits_for_its_own_delay_and_not_for_the_jobs_delay_again
 
 
 def test_rty_10_runs_that_fail_together_are_retried_at_different_times():
-    """Without `(0.5 + random / 2)` (sched/model/policy.py), all retries begin at once. The ladder rounds delays to whole
+    """Without `(0.5 + random / 2)` (sched/model/retry_and_policy.py), all retries begin at once. The ladder rounds delays to whole
     seconds.
     """
     draw = random.Random(10)

@@ -230,7 +230,7 @@ def test_sgl_13_lse_15_pgc_07_wrong_clocks_of_hosts_do_not_matter(fleet_with_clo
 def test_sgl_15_pgl_04_claims_of_the_same_jobs_cause_no_errors_and_no_waits(make_postgres, cluster_on):
     """Thirty schedulers walk the same lanes and sweep at the same time, on a server that logs errors and lock waits.
 
-    Without `skip locked` in CLAIM or in TAKE_DUTY (sched/store/postgres/upkeep/sweep.py), they queue up.
+    Without `skip locked` in CLAIM or in TAKE_DUTY (sched/store/postgres/upkeep/sweep_dead_nodes.py), they queue up.
     """
     server = make_postgres(settings={"log_lock_waits": "on", "deadlock_timeout": "50ms"})
     cluster = cluster_on(server.url)

@@ -13,7 +13,7 @@ from rota.cli.main import app
 from rota.sched.base.durations import instant
 from rota.sched.base.errors import UsageError
 from rota.sched.model.job import Call
-from rota.sched.timing.plan import advance
+from rota.sched.timing.due_ticks import advance
 from rota.sched.timing.recompute import by_current_rules
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import next_tick

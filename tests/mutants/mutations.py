@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 DISPATCH = "sched/scheduler/dispatch.py"
 PIPELINE = "workers/pipeline.py"
-SWEEP = "sched/store/postgres/upkeep/sweep.py"
+SWEEP = "sched/store/postgres/upkeep/sweep_dead_nodes.py"
 
 CONFORMANCE = "tests/store/conformance/test_postgres_conformance.py::"
 UNIT_DISPATCH = "tests/unit/schedulers/test_dispatch.py::"
@@ -105,7 +105,7 @@ MUTATIONS = (
     Mutation(
         rule=10,
         name="heartbeat-revives-a-dead-node",
-        file="sched/store/postgres/upkeep/nodes.py",
+        file="sched/store/postgres/upkeep/heartbeats.py",
         old="watermark))\nwhere id = %s and state = 'live'",
         new="watermark)), state = 'live'\nwhere id = %s",
         test=CONFORMANCE + "test_a_heartbeat_does_not_revive_a_dead_node",

@@ -14,7 +14,7 @@ from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
 from rota.sched.model.attempts import Begun, End, EndKind
 from rota.sched.model.inheritance import Inheritance
 from rota.sched.model.limits import Limit, StoredLimit
-from rota.sched.model.policy import NO_POLICY, Policy
+from rota.sched.model.retry_and_policy import NO_POLICY, Policy
 from rota.sched.model.states import SUSPECT_LOSSES
 from rota.workers.attempts.log_buffer import with_log
 from rota.workers.attempts.parts import Execution, Output, StepFacts, WriteState

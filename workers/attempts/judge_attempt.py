@@ -18,7 +18,7 @@ from rota.sched.base.storable import clean
 from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, UnknownArgument
 from rota.sched.model.attempts import ACTED_OUTSIDE, End, Fault, entry
-from rota.sched.model.policy import Retry, is_one_of
+from rota.sched.model.retry_and_policy import Retry, is_one_of
 from rota.sched.model.run import pause_without_handler
 from rota.workers.attempts import results
 from rota.workers.attempts.log_buffer import masked

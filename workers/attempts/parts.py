@@ -7,7 +7,7 @@ from typing import Any, Literal, NamedTuple, Protocol
 lazy from contextvars import Context as Variables
 
 from rota.sched.model.attempts import End
-from rota.sched.model.policy import Retry
+from rota.sched.model.retry_and_policy import Retry
 from rota.workers.attempts.log_buffer import LogBuffer, ReadLog
 from rota.workers.attempts.pending_writes import NOTHING, Pending
 lazy from rota.sched.store.transaction import Transaction

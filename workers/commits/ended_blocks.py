@@ -19,7 +19,7 @@ from rota.sched.handlers.exceptions import Cancel, NoRetry, Snooze, Suspend
 from rota.sched.store.shared_connections import PerProcess
 from rota.workers.attempts.judge_attempt import cancelled_by, success, verdict_in
 from rota.workers.attempts.pending_writes import NOTHING
-from rota.workers.commits.wait_for_code import outlast
+from rota.workers.commits.wait_for_leftovers import outlast
 lazy from rota.sched.store.transaction import SyncOrAsync
 lazy from rota.workers.attempts.attempt import Attempt
 

@@ -25,7 +25,7 @@ from rota.workers.commits.idle_blocks import Traces
 from rota.workers.commits.savepoints import Savepoints
 from rota.workers.commits.writes import of_jobs
 from rota.workers.concurrency.forks import end_fork, free_in_forks
-from rota.workers.concurrency.outlasting import outlasting
+from rota.workers.concurrency.shield_from_cancel import outlasting
 lazy from rota.workers.attempts.attempt import Attempt
 lazy from rota.workers.commits.connection_pools import Pools
 lazy from rota.workers.commits.transaction_guard import Guard

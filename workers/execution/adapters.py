@@ -14,7 +14,7 @@ from rota.workers.concurrency.forks import running_loop
 from rota.workers.concurrency.run_queue import QUEUE
 from rota.workers.steps.step_state import IN_STEP
 lazy from rota.sched.model.approvals import Asking
-lazy from rota.sched.model.policy import Duration, Retry
+lazy from rota.sched.model.retry_and_policy import Duration, Retry
 lazy from rota.workers.attempts.attempt import Attempt
 lazy from rota.workers.commits.connection_pools import Pools
 lazy from rota.workers.steps.step_failures import handled_error

@@ -64,7 +64,7 @@ lazy from rota.sched.handlers.handler import Owner
 lazy from rota.sched.model.job import Call, JobRef, NewJob
 lazy from rota.sched.model.limits import Limit
 lazy from rota.sched.model.needs import BatchMember
-lazy from rota.sched.model.policy import Duration
+lazy from rota.sched.model.retry_and_policy import Duration
 lazy from rota.sched.model.steps import Signalled
 lazy from rota.sched.node.heartbeat import Lease
 lazy from rota.sched.store.common.needs.waiters import EdgeKey

@@ -26,7 +26,7 @@ lazy import socket
 from rota.sched import watchdog
 from rota.sched.apps.load_app import load_app
 from rota.sched.apps.several_apps import picker
-from rota.sched.base.chance import CHANCE
+from rota.sched.base.random_generator import CHANCE
 from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
 from rota.sched.node.lifecycle import STOP_SIGNALS, enable_own_loggers
@@ -37,7 +37,7 @@ from rota.workers.attempts.judge_attempt import judge
 from rota.workers.attempts.parts import WriteState
 from rota.workers.commits.connection_pools import IDLE_SECONDS, Pools
 from rota.workers.commits.group_commit import end_alone
-from rota.workers.commits.wait_for_code import outlast
+from rota.workers.commits.wait_for_leftovers import outlast
 from rota.workers.concurrency import event_loop, sentry_scopes
 from rota.workers.concurrency.forks import close_in_forks, separate_forks
 from rota.workers.concurrency.left_work import left_by, watch_generators, watch_pools

@@ -30,8 +30,8 @@ from rota.sched.base.weights import parse_queues
 from rota.sched.client import default
 from rota.sched.client.client import Client
 from rota.sched.handlers.handler import Handler
+from rota.sched.node.health_server import close_port
 from rota.sched.node.lifecycle import STOP_SIGNALS, end_after, end_at_once, hide_environment, tolerant
-from rota.sched.node.monitor import close_port
 from rota.sched.store.transaction import transaction
 from rota.workers.concurrency import event_loop
 from rota.workers.concurrency.forks import close_in_forks

@@ -14,8 +14,8 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from rota.sched.apps.several_apps import rows_of
-from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import RotaError
+from rota.sched.base.random_generator import CHANCE
 from rota.sched.broker.work import WorkItem
 from rota.sched.client import default
 from rota.sched.model.inheritance import INHERITANCE
@@ -24,7 +24,7 @@ from rota.sched.store.transaction import Transaction, run_now
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import MOST_TRANSACTIONS, Pools
-from rota.workers.commits.wait_for_code import outlast
+from rota.workers.commits.wait_for_leftovers import outlast
 from rota.workers.concurrency.forks import close_in_forks
 from rota.workers.concurrency.left_work import watch_pools
 from rota.workers.execution.context import RunContext

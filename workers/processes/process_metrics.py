@@ -23,7 +23,7 @@ from dataclasses import dataclass, field
 from typing import Any
 lazy from multiprocessing.connection import Connection
 
-from rota.sched.node import monitor
+from rota.sched.node import health_server
 lazy from prometheus_client import REGISTRY, Metric
 lazy from rota.sched.node.stats import Stats
 
@@ -103,11 +103,11 @@ class ProcessMetrics:
     def add_scheduler(self, stats: Stats) -> None:
         """Adds the metrics and the health of a scheduler in this process."""
         with self._collecting:
-            self._scheduler, self._own[monitor.Collector(stats, "scheduler").collect] = stats, []
+            self._scheduler, self._own[health_server.Collector(stats, "scheduler").collect] = stats, []
 
     def health(self) -> dict[str, str]:
         """The problems of that scheduler, as `monitor.health` returns them."""
-        return {} if self._scheduler is None else monitor.health(self._scheduler)
+        return {} if self._scheduler is None else health_server.health(self._scheduler)
 
     def collect(self) -> Iterator[Any]:
         """Yields the current metrics, as a collector of prometheus_client does."""

@@ -22,7 +22,7 @@ lazy from multiprocessing.connection import Connection
 
 from rota.sched.base.durations import rough_text
 from rota.sched.base.errors import RotaError
-from rota.sched.node import monitor
+from rota.sched.node import health_server
 from rota.sched.node.lifecycle import EXIT_SECONDS, STOP_SIGNALS, Backoff, die_with_parent
 from rota.workers.processes.locks import Locks
 from rota.workers.processes.process_metrics import ProcessMetrics
@@ -123,7 +123,7 @@ class _Process:
     def problems(self) -> Mapping[str, str]:
         """Returns the problems of the process, by the HTTP path of the health check that reports them."""
         silent = 0.0 if self._heard is None else time.monotonic() - self._heard
-        if silent < monitor.BLOCKED_SECONDS:
+        if silent < health_server.BLOCKED_SECONDS:
             return self.state.health
         return dict.fromkeys(
             ("/live", "/ready"), f"process {self.pid} has not answered for {rough_text(silent)}: restart it"
@@ -293,7 +293,7 @@ class WorkerProcesses:
         if settings.metrics:
             metrics = self.metrics = ProcessMetrics(patience=3.0)  # longer than a worker waits for its own children
             for number in range(ports):
-                monitor.open_port(
+                health_server.open_port(
                     settings.metrics,
                     None if number else metrics,
                     lambda: metrics.health() | _problems(self._supervised),

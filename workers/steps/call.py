@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-lazy from rota.sched.model.policy import Retry
+lazy from rota.sched.model.retry_and_policy import Retry
 lazy from rota.sched.model.steps import Step
 lazy from rota.sched.store.transaction import SyncOrAsync
 lazy from rota.workers.attempts.attempt import Halt

@@ -26,8 +26,8 @@ from rota.sched.model.job import NewJob
 from rota.sched.model.job_graph import check_once
 from rota.sched.model.names import unambiguous
 from rota.sched.model.needs import listed
-from rota.sched.model.policy import Policy
 from rota.sched.model.request import new_jobs, stored_text
+from rota.sched.model.retry_and_policy import Policy
 from rota.sched.model.steps import RUN_LIMIT, Step, Wait
 from rota.sched.model.submission import Submission
 from rota.sched.store.common.children import Called, Calls, begin_calls, decide_call

@@ -9,7 +9,7 @@ from rota.sched.base.errors import Superseded, Unreachable
 from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import NoRetry, NoSignal, RetryAfter, Snooze
-from rota.sched.model.policy import Retry
+from rota.sched.model.retry_and_policy import Retry
 from rota.workers.attempts.judge_attempt import summary_of, verdict_in
 from rota.workers.attempts.parts import FailedStep
 from rota.workers.concurrency.run_queue import QUEUE

@@ -30,7 +30,7 @@ from rota.workers.attempts.attempt import Attempt, Halt
 from rota.workers.attempts.parts import WriteState
 from rota.workers.commits.ended_blocks import note_dropped
 from rota.workers.commits.transaction import ATTEMPT_LOCK, refuse_if_over
-from rota.workers.concurrency.outlasting import outlasting
+from rota.workers.concurrency.shield_from_cancel import outlasting
 from rota.workers.steps.step_failures import StepStoppedError
 from rota.workers.steps.step_state import IN_STEP
 lazy from rota.sched.base.ids import RunKey

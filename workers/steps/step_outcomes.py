@@ -9,7 +9,7 @@ from typing import Any, NoReturn
 
 from rota.sched.base.errors import RotaError
 from rota.sched.handlers.exceptions import NoRetry, RetryAfter, Suspend, UnknownArgument
-from rota.sched.model.policy import Retry
+from rota.sched.model.retry_and_policy import Retry
 from rota.sched.model.steps import SHOWN_BYTES, Step
 from rota.sched.store.common.steps import stored_steps
 from rota.workers.attempts.judge_attempt import describe, verdict_in

@@ -7,9 +7,9 @@ from functools import partial
 from typing import Any
 
 from rota.sched.base.arguments import quoted
-from rota.sched.base.chance import CHANCE
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.errors import RotaError, Superseded, Unreachable, UsageError
+from rota.sched.base.random_generator import CHANCE
 from rota.sched.handlers.exceptions import NoRetry, RetryAfter, Snooze, Suspend
 from rota.sched.handlers.steps import retry_of
 from rota.sched.store.common.steps import stored_steps

@@ -11,8 +11,8 @@ from contextvars import ContextVar
 from functools import cached_property
 from typing import Any
 
-from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import Refused, Unreachable, UsageError
+from rota.sched.base.random_generator import CHANCE
 from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.exceptions import Cancel, NoRetry, UnknownArgument
 from rota.sched.model.steps import MOST_STEPS, RUN_LIMIT, Step, call_name, timer_name
@@ -23,7 +23,7 @@ from rota.workers.attempts.judge_attempt import judge, off_path, summary_of
 from rota.workers.attempts.parts import FailedStep
 from rota.workers.commits.step_commits import StepCommits
 from rota.workers.commits.transaction import ATTEMPT_LOCK, refuse_if_over, superseded
-from rota.workers.concurrency.outlasting import outlasting
+from rota.workers.concurrency.shield_from_cancel import outlasting
 from rota.workers.steps.journal import Journal, Missed
 from rota.workers.steps.step_failures import Failures, is_passing
 lazy from rota.sched.model.attempts import End

@@ -17,7 +17,7 @@ from rota.sched.store.common.steps import decide
 from rota.workers.attempts.judge_attempt import DETAILS, wait_again
 from rota.workers.steps.call import Call
 lazy from rota.sched.model.approvals import Asking, Request
-lazy from rota.sched.model.policy import Duration
+lazy from rota.sched.model.retry_and_policy import Duration
 lazy from rota.sched.store.transaction import SyncOrAsync
 lazy from rota.workers.steps.steps import Steps
 

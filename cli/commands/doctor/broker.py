@@ -17,7 +17,7 @@ lazy from rota.sched.broker.messages import Got
 lazy from rota.sched.broker.protocol import BrokerConnection, Browsing, Examined, Identifying
 lazy from rota.sched.broker.topology import COMMAND_QUEUE, DEAD, PARKED, work_queue
 lazy from rota.sched.broker.work import decode
-lazy from rota.sched.node.same_server import reports
+lazy from rota.sched.node.same_broker import reports
 lazy from rota.sched.node.settings import Settings
 
 PEEKED = 20

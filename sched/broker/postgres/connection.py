@@ -13,9 +13,9 @@ from contextlib import ExitStack, aclosing, contextmanager, nullcontext, suppres
 from functools import partial
 from typing import Any
 
-from rota.sched.base.chance import CHANCE
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import RotaError, Unreachable
+from rota.sched.base.random_generator import CHANCE
 from rota.sched.broker.messages import Depth, Got
 from rota.sched.broker.parked import other_reader
 from rota.sched.broker.postgres import statements as sql

@@ -13,9 +13,9 @@ from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
 from typing import Any, NoReturn
 
-from rota.sched.base.chance import CHANCE
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import NotFound, RotaError, Unreachable
+from rota.sched.base.random_generator import CHANCE
 from rota.sched.base.urls import parse_broker
 from rota.sched.broker.parked import oldest_first, other_reader
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone

@@ -27,7 +27,7 @@ from rota.sched.model.limits.gates import ALL_QUEUES
 from rota.sched.model.limits.held_runs import due_since, is_paused, is_under_pause, waits_for_resume
 from rota.sched.model.lost_messages import LOST_AFTER, is_passed, queued_at
 from rota.sched.model.needs import OPEN
-from rota.sched.model.policy import stored_field
+from rota.sched.model.retry_and_policy import stored_field
 from rota.sched.model.states import SUSPECT_LOSSES, State
 from rota.sched.model.urgent import priority_of
 from rota.sched.model.waits import is_unpublished, waits_for

@@ -13,8 +13,8 @@ from rota.sched.base.ids import short
 from rota.sched.base.masks import mask_json
 from rota.sched.base.shell import argument, word
 from rota.sched.client.explain.findings import Fact, Finding, run_id
-from rota.sched.model.expect import overdue_text
 from rota.sched.model.order import COUNTED, behind_text
+from rota.sched.model.overdue import overdue_text
 lazy from rota.sched.store.views import Row
 lazy from rota.sched.timing.ticks import Fire
 

@@ -24,7 +24,7 @@ from rota.sched.model import results
 from rota.sched.model.attempts import result_of
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import Call, JobRef
-from rota.sched.model.policy import Duration, positive
+from rota.sched.model.retry_and_policy import Duration, positive
 from rota.sched.model.steps import Signalled
 from rota.sched.node.lifecycle import Backoff
 from rota.sched.node.settings import Settings

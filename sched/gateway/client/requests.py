@@ -18,8 +18,8 @@ from rota.sched.model.job import Call, JobRef, NewJob
 from rota.sched.model.job_graph import check_once
 from rota.sched.model.names import split_handler
 from rota.sched.model.needs import check_size, listed
-from rota.sched.model.policy import OWN, given
 from rota.sched.model.request import Options, Submission, new_job
+from rota.sched.model.retry_and_policy import OWN, given
 from rota.sched.model.steps import new_signal
 from rota.sched.timing.schedule import Once, When
 

@@ -11,7 +11,7 @@ from rota.sched.base.json_schema import Schema, fault, linked
 from rota.sched.base.sizes import ARGS_LIMIT
 from rota.sched.broker.topology import COMMANDS
 from rota.sched.model.filters import RUN_FILTERS
-from rota.sched.timing import policies
+from rota.sched.timing import schedule_policies
 
 NAMES = (*COMMANDS, "answer", "work", "bundle", "event")
 BODY_LIMIT = 4 * ARGS_LIMIT
@@ -56,7 +56,7 @@ def _accepted(name: str) -> Schema:
 def _filled(value: Any) -> Any:
     """Expands the two shorthands of the schema files.
 
-    `"$ref": NAME` stands for an entry of parts.json. In an `enum`, the name of a type in `timing/policies.py`, such as
+    `"$ref": NAME` stands for an entry of parts.json. In an `enum`, the name of a type in `timing/schedule_policies.py`, such as
     `Overlap`, stands for the values of that type.
     """
     if isinstance(value, list):
@@ -71,7 +71,7 @@ def _filled(value: Any) -> Any:
 
 def _values(name: str | None) -> Iterable[str | None]:
     """Returns the values of a policy, or `name` itself if there is no such policy."""
-    policy = vars(policies).get(name or "")
+    policy = vars(schedule_policies).get(name or "")
     return policy if isinstance(policy, dict) else get_args(policy) or [name]
 
 

@@ -30,7 +30,7 @@ from rota.sched.model.limits.gates import gates as gates
 from rota.sched.model.limits.gates import only_alone as only_alone
 from rota.sched.model.limits.gates import outside as outside
 from rota.sched.model.names import similar
-from rota.sched.model.policy import given
+from rota.sched.model.retry_and_policy import given
 lazy from rota.sched.model.limits.hours import calendars_of, check_that_it_opens, hours_texts
 lazy from rota.sched.timing.hours import stored_hours
 lazy from rota.sched.timing.schedule import Schedule

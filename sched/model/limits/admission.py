@@ -17,10 +17,10 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from rota.sched.base.chance import CHANCE, Chance
+from rota.sched.base.random_generator import CHANCE, Chance
 from rota.sched.model.limits import JOB, StoredLimit, rules_text
 from rota.sched.model.limits.circuit import KEY_ROW, LEVELS, Circuit
-from rota.sched.model.limits.gauge import NEXT, SLACK, Gauge, measure, wait_of
+from rota.sched.model.limits.free_room import NEXT, SLACK, Gauge, measure, wait_of
 from rota.sched.model.limits.groups import (
     HeldGroup,
     Slot,
@@ -31,7 +31,7 @@ from rota.sched.model.limits.groups import (
     shared_in,
 )
 from rota.sched.model.limits.hours import closure_fields, has_hours
-from rota.sched.model.limits.pace import rates_of
+from rota.sched.model.limits.rates_at_start import rates_of
 
 type States = Mapping[str, Mapping[str, Any]]
 type Starts = Mapping[tuple[str, ...], int]

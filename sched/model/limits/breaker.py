@@ -9,7 +9,7 @@ from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
 from rota.sched.model.limits.circuit import Circuit, circuit_of
 from rota.sched.model.limits.gates import ALL_QUEUES, SWEPT, StoredLimit, given_key
-from rota.sched.model.policy import Duration, Errors, classes, positive
+from rota.sched.model.retry_and_policy import Duration, Errors, classes, positive
 
 __all__ = ["Breaker", "PauseLimit", "ReportOutcomes"]
 

@@ -18,7 +18,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Refused
 from rota.sched.model.limits.gates import StoredLimit
 from rota.sched.model.names import LATELY, Announced, HandlerRow
-from rota.sched.model.policy import given
+from rota.sched.model.retry_and_policy import given
 
 JOINING = timedelta(seconds=10)
 """The time that a worker may need from announcing its handlers until it has joined the cluster."""

@@ -1,7 +1,7 @@
 """Applies the opening hours of limits, which are their rules `open` and `closed` (`rota.sched.timing.hours`). Pure.
 
 Schedulers admit no run of a closed limit. A message can wait in the broker until after the closing, so the store checks
-the hours again when a worker asks to begin the run, as it does for a rate (`pace.py`).
+the hours again when a worker asks to begin the run, as it does for a rate (`rates_at_start.py`).
 """
 
 import math
@@ -13,7 +13,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import UsageError
 from rota.sched.model.limits.gates import HOURS, StoredLimit
 from rota.sched.model.limits.groups import gates_in
-from rota.sched.model.limits.pace import MOMENT
+from rota.sched.model.limits.rates_at_start import MOMENT
 lazy from rota.sched.timing.hours import NEVER, closed_until, hours_text, minutes_of, own_calendar
 
 

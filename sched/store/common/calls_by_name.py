@@ -12,8 +12,8 @@ lazy from rota.sched.handlers.secret_places import sealed
 lazy from rota.sched.model.hosted_tasks import ENVELOPES
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.model.names import HandlerRow
-lazy from rota.sched.model.policy import OWN, Policy
 lazy from rota.sched.model.request import args_text, graph, request_of
+lazy from rota.sched.model.retry_and_policy import OWN, Policy
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Queries
 

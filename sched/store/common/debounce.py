@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import IdRange
 from rota.sched.model.job import JobRef, NewJob
-from rota.sched.model.policy import Policy, stored_field, to_columns
+from rota.sched.model.retry_and_policy import Policy, stored_field, to_columns
 from rota.sched.store.common.start_signals import receipt
 from rota.sched.store.common.watches import watch_again
 from rota.sched.timing.schedule import Once

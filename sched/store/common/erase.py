@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.edits import Cancel
-from rota.sched.model.erase import ERASED, Erased, without_rotation, without_rules
+from rota.sched.model.erase_report import ERASED, Erased, without_rotation, without_rules
 from rota.sched.model.needs import OpenEdge
 from rota.sched.store.common.children import rows_of
 from rota.sched.store.common.limits.renew_gates import store_limits

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from rota.sched.base.errors import UsageError
 from rota.sched.model.edits import Update
-from rota.sched.model.policy import DEFAULTS, Policy
+from rota.sched.model.retry_and_policy import DEFAULTS, Policy
 from rota.sched.store.common.calls_by_name import announced, handler_of
 from rota.sched.store.common.changes.locked_job import LockedJob
 from rota.sched.store.transaction import Queries, transaction

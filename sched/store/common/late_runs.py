@@ -1,4 +1,4 @@
-"""Finds late runs, and reports them. Every store uses these transactions, and a scheduler runs them (`sched/scheduler/alerts.py`).
+"""Finds late runs, and reports them. Every store uses these transactions, and a scheduler runs them (`sched/scheduler/late_alerts.py`).
 
 `find_late` adds a row to the table `late` in the transaction that moves the watch on, and so does the check of `expect`.
 `report` submits the alert in the transaction that marks this row. So each is reported once, whichever scheduler dies.
@@ -10,11 +10,11 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
-from rota.sched.base.chance import CHANCE
 from rota.sched.base.durations import rfc3339, shifted
+from rota.sched.base.random_generator import CHANCE
 from rota.sched.model.deadlines import UNCLAIMED, Late, Seen, Times, Verdict, Watch, alert_id, judge
 from rota.sched.model.declared_schedules import stored_schedule
-from rota.sched.model.late import Found
+from rota.sched.model.on_late import Found
 from rota.sched.store.common.calendars import read_calendars
 from rota.sched.store.common.late_lists import plain
 from rota.sched.store.common.submit import all_or_none, in_batches

@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 from rota.sched.base.durations import shifted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import short
-from rota.sched.model.expect import Expected, expected, overdue_text
-from rota.sched.model.policy import positive
+from rota.sched.model.overdue import Expected, expected, overdue_text
+from rota.sched.model.retry_and_policy import positive
 from rota.sched.store.common.late_runs import add_overdue
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Queries

@@ -25,7 +25,7 @@ from rota.sched.store.common.calendars import read_calendars
 from rota.sched.store.common.watches import check_soon
 from rota.sched.store.transaction import Queries, SyncOrAsync, Transaction, run_awaited, transaction
 from rota.sched.timing.calendars import Calendar, is_code, of_code
-from rota.sched.timing.plan import due_time
+from rota.sched.timing.due_ticks import due_time
 from rota.sched.timing.recompute import calendar_mark, corrected
 from rota.sched.timing.schedule import Schedule
 lazy from rota.sched.store.protocol import AsyncStoreConnection, Store

@@ -10,7 +10,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import new_job_id
 from rota.sched.model.declared_schedules import Memory, memories
 from rota.sched.model.edits import Cancel, Update
-from rota.sched.model.policy import Policy
+from rota.sched.model.retry_and_policy import Policy
 from rota.sched.store.common.calendars import stored_bound
 from rota.sched.store.common.changes import end_future
 from rota.sched.store.common.changes.locked_job import CHANGES, LockedJob

@@ -19,8 +19,8 @@ from rota.sched.base.errors import Conflict, Refused
 from rota.sched.base.ids import new_job_id
 from rota.sched.base.storable import loads
 from rota.sched.model.job import JobRef, NewJob
-from rota.sched.model.policy import Policy
 from rota.sched.model.request import canonical
+from rota.sched.model.retry_and_policy import Policy
 from rota.sched.model.steps import Unread, signalled
 from rota.sched.store.views import Filter
 from rota.sched.timing.schedule import when_from_json

@@ -12,7 +12,7 @@ from typing import Any
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.deadlines import Watch, new_watch
-lazy from rota.sched.model.policy import Policy
+lazy from rota.sched.model.retry_and_policy import Policy
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Queries
 

@@ -13,7 +13,7 @@ from rota.sched.model.backfill import Backfill, Backfilled
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.edits import Pause, Resume
 from rota.sched.model.limits import SetLimit
-from rota.sched.model.policy import NO_POLICY, Policy, policy
+from rota.sched.model.retry_and_policy import NO_POLICY, Policy, policy
 from rota.sched.model.steps import Wait
 from rota.sched.store.common.backfill import next_batch
 from rota.sched.store.common.steps import decide

@@ -9,7 +9,7 @@ from rota.sched.base.errors import Superseded
 from rota.sched.model.attempts import NO_RESULT, TOGETHER, End
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.policy import Policy, Retry, policy
+from rota.sched.model.retry_and_policy import Policy, Retry, policy
 from rota.sched.timing.schedule import every
 lazy from rota.sched.store.conformance.testbed import Cluster
 

@@ -9,7 +9,7 @@ from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.model.attempts import End
 from rota.sched.model.edits import Definition, Edited, Pause, Resume, Trigger, Triggered, Update
 from rota.sched.model.job import JobRef, NewJob
-from rota.sched.model.policy import policy
+from rota.sched.model.retry_and_policy import policy
 from rota.sched.timing.schedule import Misfire, Once, Schedule, When, at, cron, every
 from rota.sched.timing.ticks import jitter_of
 lazy from rota.sched.store.conformance.testbed import Cluster

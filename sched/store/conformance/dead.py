@@ -10,7 +10,7 @@ from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.model.attempts import Begun, End
 from rota.sched.model.dead import SPARED, DeadFilter, DeadResult, Redrive, cause_of
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.policy import policy
+from rota.sched.model.retry_and_policy import policy
 lazy from rota.sched.store.conformance.testbed import Cluster
 lazy from rota.sched.store.views import Row
 

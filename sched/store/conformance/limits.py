@@ -460,7 +460,7 @@ def test_a_limit_of_another_job_does_not_hold_a_run(cluster: Cluster) -> None:
 def test_missed_ticks_start_in_order_although_they_need_several_claims(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("rota.sched.timing.plan.PER_CLAIM", 3)
+    monkeypatch.setattr("rota.sched.timing.due_ticks.PER_CLAIM", 3)
     scheduler = cluster.join()
     cluster.run(cluster.store.limits(SetLimit("queue:mail", running=1)))
     cluster.submit(cluster.job(when=Schedule(every=600, overlap="allow", misfire="run_all")))

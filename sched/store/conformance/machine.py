@@ -31,8 +31,8 @@ from rota.sched.model.attempts import Dispatch, End, Standing
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.states import LOSSES_LIMIT, TRANSITIONS, State
 from rota.sched.store.watermark import Watermark
-from rota.sched.timing.policies import Overlap
 from rota.sched.timing.schedule import Schedule
+from rota.sched.timing.schedule_policies import Overlap
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.store.conformance.testbed import Cluster
 lazy from rota.sched.store.views import Row

@@ -8,7 +8,7 @@ from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.edits import Cancel
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.on_cancel import clean_up_id
-from rota.sched.model.policy import Policy
+from rota.sched.model.retry_and_policy import Policy
 from rota.sched.store.common.changes.cancel_many import cancel_idle
 from rota.sched.store.views import Filter, Row
 from rota.sched.timing.schedule import after, every

@@ -7,7 +7,7 @@ import pytest
 from rota.sched.model.attempts import KEPT, Begun, End, EndKind, entry
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.policy import Policy
+from rota.sched.model.retry_and_policy import Policy
 from rota.sched.model.states import LOSSES_LIMIT
 lazy from rota.sched.store.conformance.testbed import Cluster
 lazy from rota.sched.store.views import Row

@@ -7,7 +7,7 @@ import pytest
 from rota.sched.base.errors import Conflict, Refused
 from rota.sched.model.attempts import Begun, Dispatch, End, EndKind
 from rota.sched.model.dead import DeadFilter, Redrive
-from rota.sched.model.policy import Policy
+from rota.sched.model.retry_and_policy import Policy
 from rota.sched.store.common.order import place_in_line
 from rota.sched.store.common.submit import submit_jobs
 from rota.sched.store.transaction import Transaction

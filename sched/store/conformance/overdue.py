@@ -4,7 +4,7 @@ from typing import Any
 
 from rota.sched.model.attempts import End
 from rota.sched.model.edits import Pause, Trigger, Update
-from rota.sched.model.policy import policy
+from rota.sched.model.retry_and_policy import policy
 from rota.sched.timing.schedule import every
 lazy from rota.sched.model.job import NewJob
 lazy from rota.sched.store.conformance.testbed import Cluster

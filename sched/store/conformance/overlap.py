@@ -14,7 +14,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import Begun, Dispatch, End
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.policy import policy
+from rota.sched.model.retry_and_policy import policy
 from rota.sched.model.states import LOSSES_LIMIT
 from rota.sched.timing.schedule import Once, Schedule, every
 lazy from rota.sched.store.conformance.testbed import Cluster

@@ -8,7 +8,7 @@ from rota.sched.base.errors import Conflict, NotFound, Refused
 from rota.sched.base.ids import new_job_id
 from rota.sched.model.attempts import Begun, End, EndKind, entry
 from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
-from rota.sched.model.policy import policy
+from rota.sched.model.retry_and_policy import policy
 from rota.sched.model.steps import NewSignal, Step, Wait, call_name
 from rota.sched.store.common import steps as _common
 from rota.sched.store.common.submit import all_or_none, submit_jobs

@@ -6,7 +6,7 @@ from typing import Any
 
 from rota.sched.model.edits import Pause
 from rota.sched.model.limits import Limit, PauseLimit, SetLimit
-from rota.sched.model.policy import policy
+from rota.sched.model.retry_and_policy import policy
 from rota.sched.model.urgent import MOST_WAITING
 from rota.sched.store.common.limits.next_starts import WINDOW
 from rota.sched.store.common.submit import submit_jobs

@@ -372,7 +372,7 @@ create table rota.pause_change (            -- the latest pauses and resumes of 
   tenant text                               -- that of a limit tenant:NAME
 );
 
-create table rota.latest_start (            -- when a run last began under each rate limit; sched/model/limits/pace.py has the rule
+create table rota.latest_start (            -- when a run last began under each rate limit; sched/model/limits/rates_at_start.py has the rule
   scope text primary key,                   -- a hash of the limit's name, with or without a key
   began timestamptz not null,
   matters timestamptz not null,             -- housekeeping deletes the row after this time

@@ -47,7 +47,14 @@ lazy from rota.sched.store.postgres.runs import begin_and_end, claim, overtaking
 lazy from rota.sched.store.postgres.schedules import apply, backfill, calendars, fire_schedules
 lazy from rota.sched.store.postgres.search_path import keep_search_path, search_path_checks
 lazy from rota.sched.store.postgres.steps import start_signals, steps, streams
-lazy from rota.sched.store.postgres.upkeep import events, housekeeping, nodes, overdue, recipients, sweep
+lazy from rota.sched.store.postgres.upkeep import (
+    events,
+    heartbeats,
+    housekeeping,
+    overdue,
+    recipients,
+    sweep_dead_nodes,
+)
 lazy from rota.sched.store.user_writes import Patience, Write
 lazy from rota.sched.store.views import Check, Row
 lazy from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
@@ -310,12 +317,12 @@ class PostgresStore(Base):
     status = method(lambda: lists.status)
     rows = static(lambda: lists.rows)
 
-    figures = static(lambda: nodes.figures)
-    live_nodes = static(lambda: nodes.live_nodes)
-    join = static(lambda: nodes.join)
-    beat = static(lambda: nodes.beat)
-    leave = method(lambda: nodes.leave)
-    identity = static(lambda: nodes.identity)
+    figures = static(lambda: heartbeats.figures)
+    live_nodes = static(lambda: heartbeats.live_nodes)
+    join = static(lambda: heartbeats.join)
+    beat = static(lambda: heartbeats.beat)
+    leave = method(lambda: heartbeats.leave)
+    identity = static(lambda: heartbeats.identity)
 
     with_edges = static(lambda: needs.with_edges)
     unfit = static(lambda: needs.unfit)
@@ -490,8 +497,8 @@ class PostgresStore(Base):
     keep_recipients = static(lambda: recipients.keep_recipients)
     due_recipients = static(lambda: recipients.due_recipients)
 
-    sweep = method(lambda: sweep.sweep)
-    redispatch = static(lambda: sweep.redispatch)
+    sweep = method(lambda: sweep_dead_nodes.sweep)
+    redispatch = static(lambda: sweep_dead_nodes.redispatch)
 
     lock_expected = static(lambda: overdue.lock_expected)
     expecting = static(lambda: overdue.expecting)

@@ -12,7 +12,7 @@ from rota.sched.model.attempts import ACTED_OUTSIDE, AFTER_COMMIT
 from rota.sched.model.backfill import Fill, Recorded, rest_of_series
 from rota.sched.model.limits.gates import gates
 from rota.sched.model.planning import forbids_overlap
-from rota.sched.model.policy import with_nominal
+from rota.sched.model.retry_and_policy import with_nominal
 from rota.sched.model.run import Run, claimed
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.limits import limits_of

@@ -10,7 +10,7 @@ from rota.sched.base.sizes import FEW, LEFT_OUT_JSON
 from rota.sched.model.attempts import Begins, Dispatch, End, Standing
 from rota.sched.model.limits.groups import gates_in
 from rota.sched.model.limits.hours import has_hours, shut_out
-from rota.sched.model.limits.pace import MOMENT, LatestStart, costs_of, pace, rates_of
+from rota.sched.model.limits.rates_at_start import MOMENT, LatestStart, costs_of, pace, rates_of
 from rota.sched.model.run import Run, pause_without_handler, unknown_to_worker, with_limits
 from rota.sched.model.start_rules import CHECKED_AGAIN
 from rota.sched.model.states import SUSPECT_LOSSES, is_idle, states_that

@@ -10,7 +10,7 @@ from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.base.ids import RunKey
 from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.model.job import FORMER_SECONDS
-from rota.sched.model.policy import from_columns, to_columns
+from rota.sched.model.retry_and_policy import from_columns, to_columns
 from rota.sched.model.run import claimed, never_ran
 from rota.sched.model.states import is_pending
 from rota.sched.store.common.changes import Paused, StoredJob

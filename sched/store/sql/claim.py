@@ -11,9 +11,9 @@ from operator import attrgetter
 from typing import Any
 
 import sqlalchemy as sa
-from rota.sched.base.chance import CHANCE
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.ids import NAME, RunKey
+from rota.sched.base.random_generator import CHANCE
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON, up_to_few
 from rota.sched.model.run import Run, claimed
 from rota.sched.model.urgent import Rooms, shares

@@ -13,7 +13,7 @@ from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.backfill import GIVE_WAY
 from rota.sched.model.limits import gates, only_alone
 from rota.sched.model.planning import Beside, Due, TickPlan, forbids_overlap, own_calendar, replaced_by
-from rota.sched.model.policy import with_nominal
+from rota.sched.model.retry_and_policy import with_nominal
 from rota.sched.model.run import Run, claimed, expiry, never_ran
 from rota.sched.store.common.calendars import read_calendars
 from rota.sched.store.common.needs.graph import cancel_children

@@ -8,7 +8,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits.gates import gates
 from rota.sched.model.limits.held_runs import HeldRun
-from rota.sched.model.policy import stored_field, with_nominal
+from rota.sched.model.retry_and_policy import stored_field, with_nominal
 from rota.sched.model.run import Run, expiry
 from rota.sched.store.pauses import StoredPause, run_target
 from rota.sched.store.sql import pauses

@@ -7,7 +7,7 @@ import json
 from collections.abc import Mapping
 
 import sqlalchemy as sa
-from rota.sched.model.expect import Expected
+from rota.sched.model.overdue import Expected
 from rota.sched.store.common.overdue import Expecting, find_overdue
 from rota.sched.store.sql import tables as t
 from rota.sched.store.transaction import Queries, Query, transaction

@@ -13,9 +13,9 @@ from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS, RunKey
 from rota.sched.base.version import __version__
 from rota.sched.model.attempts import NO_RESULT
-from rota.sched.model.expect import Expected
 from rota.sched.model.filters import escaped
-from rota.sched.model.policy import from_columns
+from rota.sched.model.overdue import Expected
+from rota.sched.model.retry_and_policy import from_columns
 from rota.sched.model.states import OUTCOMES, STATES, is_idle, is_pending, states_that
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check, read_only_check
 from rota.sched.store.common.find_job import find_job

@@ -18,8 +18,8 @@ from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
 import sqlalchemy as sa
-from rota.sched.base.chance import Chance
 from rota.sched.base.errors import UsageError
+from rota.sched.base.random_generator import Chance
 from rota.sched.store.sql.store import SqlStore
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, async_scoped_session
 from sqlalchemy.orm import Session, SessionTransaction, scoped_session

@@ -56,12 +56,12 @@ lazy from rota.sched.store.sql import (
     find_job,
     fire_schedules,
     handlers,
+    heartbeats,
     held,
     housekeeping,
     limits,
     mailboxes,
     needs,
-    nodes,
     notifications,
     on_cancel,
     on_conflict,
@@ -76,7 +76,7 @@ lazy from rota.sched.store.sql import (
     steps,
     streams,
     submit,
-    sweep,
+    sweep_dead_nodes,
     urgent,
 )
 lazy from rota.sched.store.transaction import Transaction
@@ -334,12 +334,12 @@ class SqlStore(Base):
     status = method(lambda: reading.status)
     checkup = method(lambda: reading.checkup)
 
-    join = method(lambda: nodes.join)
-    live_nodes = static(lambda: nodes.live_nodes)
-    figures = static(lambda: nodes.figures)
-    beat = method(lambda: nodes.beat)
-    leave = method(lambda: nodes.leave)
-    identity = static(lambda: nodes.identity)
+    join = method(lambda: heartbeats.join)
+    live_nodes = static(lambda: heartbeats.live_nodes)
+    figures = static(lambda: heartbeats.figures)
+    beat = method(lambda: heartbeats.beat)
+    leave = method(lambda: heartbeats.leave)
+    identity = static(lambda: heartbeats.identity)
 
     with_edges = static(lambda: needs.with_edges)
     unfit = static(lambda: needs.unfit)
@@ -502,8 +502,8 @@ class SqlStore(Base):
     keep_recipients = method(lambda: recipients.keep_recipients)
     due_recipients = method(lambda: recipients.due_recipients)
 
-    sweep = method(lambda: sweep.sweep)
-    redispatch = method(lambda: sweep.redispatch)
+    sweep = method(lambda: sweep_dead_nodes.sweep)
+    redispatch = method(lambda: sweep_dead_nodes.redispatch)
 
     lock_expected = method(lambda: overdue.lock_expected)
     expecting = static(lambda: overdue.expecting)

@@ -12,7 +12,7 @@ from rota.sched.base.errors import Refused
 from rota.sched.model.access import Sender
 from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, NewJob, crossed, repetition
 from rota.sched.model.planning import first_due
-from rota.sched.model.policy import to_columns
+from rota.sched.model.retry_and_policy import to_columns
 from rota.sched.store.common.calendars import with_calendars
 from rota.sched.store.common.on_conflict import take_over
 from rota.sched.store.common.submit import refusals

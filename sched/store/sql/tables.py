@@ -230,7 +230,7 @@ applied_schedule = _by_key("applied_schedule", "memories")
 replaced_job = _table("replaced_job", "job_id", "replacement", "", sa.Index("rota_replaced_by", "replacement"))
 key_runner = _by_key("key_runner", "job_id")
 latest_start = _table("latest_start", "scope", "began matters", "cost")
-"""For each rate limit, or key of one, the time at which its latest run began (`sched/model/limits/pace.py`)."""
+"""For each rate limit, or key of one, the time at which its latest run began (`sched/model/limits/rates_at_start.py`)."""
 former_key = _by_key("former_key", "id request", key="job_id")
 regating = _table("regating", "name", "again", "after_job after_tick")
 """`sched/store/postgres/schema.sql` explains the tables from `run_checkpoint` to here.

@@ -18,7 +18,7 @@ import pytest
 from rota import Client
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import Begun
-from rota.sched.model.policy import policy
+from rota.sched.model.retry_and_policy import policy
 from rota.sched.node.settings import Settings
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge

@@ -7,8 +7,8 @@ from rota import App, Client, Limit, __version__, after, every
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
 from rota.sched.model.limits import PauseLimit
-from rota.sched.model.policy import Policy
 from rota.sched.model.request import new_job
+from rota.sched.model.retry_and_policy import Policy
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store import values
 from rota.workers.simulated import SimulatedWorker

@@ -18,7 +18,7 @@ from rota.cli.commands.doctor import examine
 from rota.sched import watchdog
 from rota.sched.base.errors import Unreachable
 from rota.sched.handlers.context import CURRENT
-from rota.sched.model.policy import Policy
+from rota.sched.model.retry_and_policy import Policy
 from rota.sched.node.settings import Settings
 from rota.sched.store import node_connections, open_store
 from rota.sched.store.node_connections import NodeConnections

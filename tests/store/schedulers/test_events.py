@@ -10,7 +10,7 @@ from rota.sched.base.errors import StoreFault
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.edits import Pause, Resume, Update
-from rota.sched.model.policy import policy
+from rota.sched.model.retry_and_policy import policy
 from rota.sched.store.postgres.upkeep import events
 from rota.sched.timing.schedule import Schedule
 

@@ -10,7 +10,7 @@ from rota import Call, Client, at, every
 from rota.sched.base.sizes import LARGE
 from rota.sched.model.attempts import End
 from rota.sched.model.names import HandlerRow
-from rota.sched.scheduler import alerts
+from rota.sched.scheduler import late_alerts
 from rota.sched.scheduler.handler_defaults import HandlerDefaults
 from rota.sched.store.common.handler_defaults import follow_handler
 from rota.sched.store.common.late_lists import forget_late
@@ -37,7 +37,7 @@ def check(place, schedulers=1):
     async def one():
         connection = place.store.async_connection("test")
         try:
-            await alerts.check_deadlines(place.store, connection)
+            await late_alerts.check_deadlines(place.store, connection)
         finally:
             await connection.close()
 
@@ -90,7 +90,7 @@ def test_each_late_run_is_reported_once_and_no_other_is(place, client):
 
 @on_every_store
 def test_many_late_runs_are_explained_together(place, client, monkeypatch):
-    monkeypatch.setattr(alerts, "FOLLOWED", 0)
+    monkeypatch.setattr(late_alerts, "FOLLOWED", 0)
     large = Call("pay", {"text": "x" * 2 * LARGE}, "mail")
     jobs = {client.submit(call, deadline=SOON).id: call.args for call in (PAY, PAY, PAY, large)}
     time.sleep(2 * SOON)

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any, get_args
 import pytest
 from rota.sched.model.edits import Pause, Resume
 from rota.sched.store.conformance import Cluster
-from rota.sched.timing.policies import MISFIRE, Overlap
 from rota.sched.timing.schedule import Schedule
+from rota.sched.timing.schedule_policies import MISFIRE, Overlap
 
 from tests.clock import clock_of
 from tests.store.conftest import PostgresTestbed

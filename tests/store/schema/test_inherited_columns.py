@@ -10,7 +10,7 @@ from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.edits import Trigger, Update
 from rota.sched.model.job import INHERITED, INHERITED_BY_HISTORY, SUBMITTED, NewJob
-from rota.sched.model.policy import Policy
+from rota.sched.model.retry_and_policy import Policy
 from rota.sched.model.run import Run
 from rota.sched.store.postgres import ends
 from rota.sched.store.postgres.store import PostgresStore

@@ -23,7 +23,6 @@ from rota.sched.store.postgres.runs import begin_and_end, overtaking, urgent
 from rota.sched.store.postgres.runs.claim import POLL, PROBE, READY, URGENT_READY, claim_text
 from rota.sched.store.postgres.schedules import fire_schedules
 from rota.sched.store.postgres.upkeep import clock_changes, housekeeping
-from rota.sched.store.postgres.upkeep import sweep as sweeping
 from rota.sched.store.transaction import Query, transaction
 
 if TYPE_CHECKING:
@@ -406,7 +405,7 @@ def test_statistics_without_batches_do_not_slow_down_the_search_for_waiters(clus
 def test_outdated_statistics_do_not_stall_sweeps(cluster):
     """Sweeps share a connection with claims, so a slow sweep stops all claims. With statistics that showed a single run, one
     statement read all runs for each run of its batch, and took half a minute. Without SAME_RUN and a materialized `x` in `_locked`
-    (sched/store/postgres/upkeep/sweep.py), this test exceeds the time limit of statements.
+    (sched/store/postgres/upkeep/sweep_dead_nodes.py), this test exceeds the time limit of statements.
     """
     node, worker, store = cluster.join(), cluster.join("worker"), cluster.store
     cluster.sql(RUNS, 2_000)
@@ -488,7 +487,7 @@ def _alone(sql: str, params: Any = None) -> Any:
 
 def test_sweeps_and_status_skip_dead_rows_that_an_old_snapshot_keeps(cluster, store_url):
     """While the snapshot is open, deleted rows cannot be vacuumed. Without ALIVE (sched/store/postgres/fragments/conditions.py), or if TAKE_DUTY
-    (sweep.py) did not move its low watermark, these statements would read them all.
+    (sweep_dead_nodes.py) did not move its low watermark, these statements would read them all.
     """
     scheduler, worker = cluster.join(), cluster.join("worker")
     cluster.sql("insert into rota.queue (name) values ('mail') on conflict do nothing")
@@ -540,7 +539,7 @@ def test_sweeps_and_status_skip_dead_rows_that_an_old_snapshot_keeps(cluster, st
 
 @pytest.mark.tier("core")
 def test_the_low_watermark_stays_below_claims_that_commit_late(cluster, store_url):
-    """Its runs are dated from its start. Without `5 min` in TAKE_DUTY (sched/store/postgres/upkeep/sweep.py) sweeps and status miss them."""
+    """Its runs are dated from its start. Without `5 min` in TAKE_DUTY (sched/store/postgres/upkeep/sweep_dead_nodes.py) sweeps and status miss them."""
     scheduler = cluster.join()
     with psycopg.connect(store_url) as late:
         params = {"scheduler": scheduler, "worker": None, "n": 2, "ago": "4 min"}

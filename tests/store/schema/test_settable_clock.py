@@ -67,7 +67,7 @@ async def test_a_node_logs_a_jump_of_the_stores_clock(clock, caplog):
 
 
 def test_the_status_counts_runs_that_began_after_the_clock_was_set_back(clock):
-    """Without `duty_row.low <=` in TAKE_DUTY (sched/store/postgres/upkeep/sweep.py) it misses them until the
+    """Without `duty_row.low <=` in TAKE_DUTY (sched/store/postgres/upkeep/sweep_dead_nodes.py) it misses them until the
     clock has caught up.
     """
     with closing(PostgresTestbed(clock.url)) as testbed, closing(Cluster(testbed)) as cluster:

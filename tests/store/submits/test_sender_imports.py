@@ -39,7 +39,7 @@ ON_FIRST_USE = {
         "store.postgres.limits": "admission limits",
         "store.postgres.runs": "begin_and_end claim",
         "store.postgres.schedules": "fire_schedules",
-        "timing": "backlog edit plan",
+        "timing": "backlog due_ticks edit",
     }.items()
     for name in names.split()
 }

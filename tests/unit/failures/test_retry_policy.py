@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from rota import Cancel, NoRetry, RetryAfter, Snooze
 from rota.sched.base.errors import UsageError
-from rota.sched.model.policy import Policy, Retry, policy
+from rota.sched.model.retry_and_policy import Policy, Retry, policy
 
 fraction = st.floats(0, 1, exclude_max=True)
 

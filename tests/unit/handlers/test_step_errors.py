@@ -102,7 +102,7 @@ def test_the_steps_beside_a_step_do_not_renew_its_attempts_but_a_redrive_does(st
     ("retry", "calls"), [(Retry(never=KeyError), 1), (Retry(attempts=9, base=80, cap=80, retry_for=150), 3)]
 )
 def test_the_policy_of_a_step_decides_about_its_error(start, monkeypatch, retry, calls):
-    monkeypatch.setattr("rota.sched.base.chance.CHANCE.random", lambda: 0.5)
+    monkeypatch.setattr("rota.sched.base.random_generator.CHANCE.random", lambda: 0.5)
     ship = failing(*[KeyError()] * 9)
     box, _ = start(lambda ctx: ctx.step("ship", step(retry=retry)(ship)))
     box.advance("1d")

@@ -3,7 +3,7 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from rota.sched.model.limits.pace import pace
+from rota.sched.model.limits.rates_at_start import pace
 
 
 @pytest.mark.tier("rest")

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from rota.sched.model.metrics import COUNTERS, Lag, bucket, last_hour, percentiles, upper
 from rota.sched.node import stats as module
-from rota.sched.node.monitor import Collector, health
+from rota.sched.node.health_server import Collector, health
 from rota.sched.node.stats import Stats
 
 LAG = st.floats(0, 1e7)

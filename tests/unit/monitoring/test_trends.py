@@ -7,7 +7,7 @@ import pytest
 from rota.cli.render.trends import of_handler
 from rota.sched.base.ids import name_of_path
 from rota.sched.model.trends import DELAY_BYTES, HANDLER_BYTES, OTHERS, handler_figures, queue_delays
-from rota.sched.node.monitor import Collector
+from rota.sched.node.health_server import Collector
 from rota.sched.node.stats import Stats
 from rota.sched.node.trends import Trends
 

@@ -7,14 +7,14 @@ from string import Formatter
 import pytest
 from rota import App, Context, Each, Limit, NoRetry, after
 from rota.cli.web.charts import Bar, bars
-from rota.contrib.celery import ends
+from rota.contrib.celery import report_outcomes
 from rota.sched.base import stored_words
 from rota.sched.base.stored_words import Skip
 from rota.sched.client.explain import reasons
 from rota.sched.client.explain.reasons import CODES
 from rota.sched.gateway.answers import redriven
 from rota.sched.model import refusals
-from rota.sched.model.limits import PauseLimit, gauge
+from rota.sched.model.limits import PauseLimit, free_room
 from rota.sched.model.states import Outcome
 from rota.testing import Sandbox
 
@@ -55,7 +55,7 @@ def test_the_stored_words_are_those_of_earlier_releases():
     assert [stored_words.with_outcome("expired", each) for each in stored] == ["expired", *["expired: late"] * 2]
     assert [stored_words.without_outcome("expired", each) for each in stored] == ["expired", "late", "late"]
     assert stored_words.AMBIGUOUS == "is in more than one app"
-    assert ends.KNOWN_TO_CELERY == (
+    assert report_outcomes.KNOWN_TO_CELERY == (
         "Celery has discarded the task, because it was revoked or has expired",
         "the task has raised the expected error",
         "the task has expired",
@@ -124,8 +124,8 @@ def test_other_words_change_neither_the_reasons_nor_their_order_nor_their_remedi
     assert before["slow"][0].remedy == "rota limits set mail --key=a --rate N/s"
     assert "A redrive keeps its place" in before["behind"][0].text
 
-    cause = gauge.Gauge.cause
-    monkeypatch.setattr(gauge.Gauge, "cause", lambda *args: cause(*args)._replace(why="other words"))
+    cause = free_room.Gauge.cause
+    monkeypatch.setattr(free_room.Gauge, "cause", lambda *args: cause(*args)._replace(why="other words"))
     monkeypatch.setattr(reasons, "FACTS", {kind: kind for kind in reasons.FACTS})
     monkeypatch.setattr(reasons, "REMEDIES", {kind: kind for kind in reasons.REMEDIES})
     after_rewording = {name: client.explain(job) for name, job in jobs.items()}

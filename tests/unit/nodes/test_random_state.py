@@ -17,6 +17,6 @@ def test_a_users_seed_does_not_decide_the_jitter_and_keeps_its_sequence():
 
 
 def test_a_fork_draws_other_numbers_than_its_parent():
-    code = "import os; from rota.sched.base.chance import CHANCE; os.fork(); os.write(1, b'%r ' % CHANCE.random())"
+    code = "import os; from rota.sched.base.random_generator import CHANCE; os.fork(); os.write(1, b'%r ' % CHANCE.random())"
     printed = subprocess.run([sys.executable, "-c", code], capture_output=True, check=True).stdout
     assert len(set(printed.split())) == 2

@@ -2,7 +2,7 @@
 
 import pytest
 from rota import Unreachable
-from rota.sched.node.same_server import SameServer
+from rota.sched.node.same_broker import SameServer
 from rota.sched.node.stats import Stats
 from rota.sched.store.values import OtherBroker
 

@@ -11,7 +11,7 @@ import pytest
 from rota import App, AsyncClient, Client, Submission, UsageError, after, cron, every
 from rota.cli.main import app as command_line
 from rota.sched.model.request import new_jobs
-from rota.sched.timing.plan import advance
+from rota.sched.timing.due_ticks import advance
 from rota.sched.timing.schedule import Schedule, when_from_json
 from rota.testing import Sandbox
 from typer.testing import CliRunner

@@ -15,7 +15,7 @@ from rota.cli.commands import dev
 from rota.cli.commands import web as console
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
-from rota.sched.node import monitor
+from rota.sched.node import health_server
 from rota.sched.node.settings import Settings
 from rota.sched.store import open_store
 
@@ -114,7 +114,7 @@ def test_an_extra_is_installed_only_with_all_its_packages(extra, monkeypatch):
     [
         ("jinja2", "web", console.load_server),
         ("jinja2", "web", lambda: rota.web.Console("sqlite:///jobs.db")),
-        ("prometheus_client", "metrics", lambda: monitor.open_port("127.0.0.1:0", None, dict)),
+        ("prometheus_client", "metrics", lambda: health_server.open_port("127.0.0.1:0", None, dict)),
         ("pymysql", "mysql", lambda: open_store("mysql://127.0.0.1/jobs").connection("test")),
         ("pymysql", "mysql", lambda: open_store("mariadb+pymysql://127.0.0.1/jobs").engine("test", 1)),
         ("aiomysql", "mysql", lambda: open_store("mariadb://127.0.0.1/jobs").async_engine("test", 1)),

@@ -13,8 +13,8 @@ import pytest
 from dateutil.relativedelta import relativedelta
 from rota import Calendar, Schedule, UsageError, cron, every, rrule
 from rota.sched.model.planning import Due, TickPlan
+from rota.sched.timing.due_ticks import new_run
 from rota.sched.timing.edit import TimingState, amend
-from rota.sched.timing.plan import new_run
 from rota.sched.timing.recompute import corrected, zone_mark
 from rota.sched.timing.schedule import as_given
 from rota.sched.timing.ticks import fires, first_tick, next_tick, ticks_after

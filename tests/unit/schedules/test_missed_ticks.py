@@ -13,10 +13,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from rota.sched.model.planning import Due, TickPlan
-from rota.sched.timing.plan import PER_CLAIM, advance
-from rota.sched.timing.policies import MISFIRE, Overlap
+from rota.sched.timing.due_ticks import PER_CLAIM, advance
 from rota.sched.timing.recompute import zone_mark
 from rota.sched.timing.schedule import Schedule
+from rota.sched.timing.schedule_policies import MISFIRE, Overlap
 from rota.sched.timing.ticks import fires, first_tick, jitter_of, next_tick
 
 START = datetime(2027, 3, 28, tzinfo=UTC)

@@ -1,7 +1,7 @@
 """When a schedule is overdue."""
 
 import pytest
-from rota.sched.model.expect import Expected, expected
+from rota.sched.model.overdue import Expected, expected
 
 DAY, HOUR = 86_400.0, 3600.0
 

@@ -15,8 +15,8 @@ from rota.cli.main import app
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import new_job_id
 from rota.sched.timing.backlog import Backlog
-from rota.sched.timing.policies import MISFIRE
 from rota.sched.timing.schedule import Schedule, cron, every, when_from_json
+from rota.sched.timing.schedule_policies import MISFIRE
 from rota.sched.timing.ticks import fires, first_tick, jitter_of, next_tick
 from typer.testing import CliRunner
 

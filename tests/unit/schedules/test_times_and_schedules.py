@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from rota.sched.base.errors import UsageError
-from rota.sched.timing.policies import MISFIRE, Overlap
 from rota.sched.timing.schedule import Once, Schedule, after, at, cron, every, when_from_json
+from rota.sched.timing.schedule_policies import MISFIRE, Overlap
 
 NINE = datetime(2026, 12, 1, 9, tzinfo=timezone(timedelta(hours=1)))
 EARLIEST, LATEST = (datetime(*day, tzinfo=UTC).replace(tzinfo=None) for day in ((1, 1, 3), (9999, 12, 29)))

@@ -43,8 +43,8 @@ from rota.sched.handlers.signature import check_args
 from rota.sched.model.access import Right
 from rota.sched.model.filters import JobKeywords, RunKeywords, Which
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.policy import OWN
 from rota.sched.model.request import Options
+from rota.sched.model.retry_and_policy import OWN
 from rota.sched.node.settings import Settings
 from rota.sched.timing.schedule import Schedule
 from rota.testing import Sandbox

@@ -14,8 +14,8 @@ from rota.sched.broker.messages import Delivery
 from rota.sched.client import plans, redrive
 from rota.sched.gateway import commands
 from rota.sched.model.job import Call, JobRef, repetition
-from rota.sched.model.policy import Retry
 from rota.sched.model.request import Submission, args_text, new_job, new_jobs
+from rota.sched.model.retry_and_policy import Retry
 from rota.sched.store.transaction import Transaction
 from rota.sched.timing.schedule import Once, after, at, cron, every
 

@@ -13,7 +13,7 @@ from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.base.storable import clean, clean_json
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze
 from rota.sched.model.attempts import Begun
-from rota.sched.model.policy import Retry, policy
+from rota.sched.model.retry_and_policy import Retry, policy
 from rota.sched.model.steps import VALUE_LIMIT
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import describe, judge

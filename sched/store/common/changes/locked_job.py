@@ -41,15 +41,15 @@ from rota.sched.model.edits import (
 )
 from rota.sched.model.former_times import retimings
 from rota.sched.model.planning import TickPlan
-from rota.sched.model.policy import DEFAULTS, Policy
 from rota.sched.model.request import args_text
+from rota.sched.model.retry_and_policy import DEFAULTS, Policy
 from rota.sched.store.common.calendars import bound_and_locked, stored_bound
 from rota.sched.store.common.calls_by_name import announced, handler_of
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
 from rota.sched.store.common.watches import watch_again, watch_runs
+from rota.sched.timing.due_ticks import Advance
 from rota.sched.timing.edit import Amended, Switch, TimingState, amend
-from rota.sched.timing.plan import Advance
 from rota.sched.timing.recompute import corrected, zone_mark
 from rota.sched.timing.schedule import Once, Schedule, When
 lazy from rota.sched.store.common.changes.statements import StoredJob

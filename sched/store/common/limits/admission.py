@@ -11,7 +11,7 @@ from rota.sched.model.limits.circuit import key_row
 from rota.sched.model.limits.cost import cost_of, costly
 from rota.sched.model.limits.gates import ALL_QUEUES, JOB, SWEPT, barrier_of, barrier_owner
 from rota.sched.model.limits.groups import Slot, gates_in
-from rota.sched.model.limits.pace import MOMENT, rated
+from rota.sched.model.limits.rates_at_start import MOMENT, rated
 from rota.sched.model.urgent import priority_of
 from rota.sched.store.common.clean_ups import live_clean_ups
 from rota.sched.store.common.limits.hours import with_hours

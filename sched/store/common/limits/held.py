@@ -22,7 +22,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.model.edits import Pause, PauseResult, Resume
 from rota.sched.model.limits import held_runs
 from rota.sched.model.limits.gates import JOB
-from rota.sched.model.policy import stored_field
+from rota.sched.model.retry_and_policy import stored_field
 from rota.sched.store.views import Filter, Row, RowKind
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Queries

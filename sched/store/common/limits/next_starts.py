@@ -23,11 +23,11 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple
 
-from rota.sched.base.chance import CHANCE, Chance
 from rota.sched.base.durations import rfc3339
+from rota.sched.base.random_generator import CHANCE, Chance
 from rota.sched.model.limits import JOB, StoredLimit
 from rota.sched.model.limits.admission import AGAIN, Admission, LineName, Starts, Window, plan
-from rota.sched.model.limits.gauge import measure
+from rota.sched.model.limits.free_room import measure
 from rota.sched.model.limits.groups import TENANT, HeldGroup, Slot, gates_in, place_of, queue_in, shared_in
 from rota.sched.model.limits.hours import Openings
 from rota.sched.model.urgent import PRIORITIES, UrgentLane

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Mapping
 
-from rota.sched.model.limits.pace import after_spending, rated
+from rota.sched.model.limits.rates_at_start import after_spending, rated
 from rota.sched.store.transaction import Queries, transaction
 lazy from rota.sched.store.protocol import Store
 

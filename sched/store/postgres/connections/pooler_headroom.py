@@ -17,9 +17,9 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextvars import Context
 
-from rota.sched.base.chance import CHANCE
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import RotaError, Unreachable
+from rota.sched.base.random_generator import CHANCE
 from rota.sched.store.common.forbid_commit import is_async, with_driver
 from rota.sched.store.transaction import ping
 lazy import sqlalchemy as sa

@@ -6,7 +6,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
 from rota.sched.model.attempts import KEPT, LOG, Death
 from rota.sched.model.job import INHERITED, INHERITED_BY_HISTORY
-from rota.sched.model.policy import TIES
+from rota.sched.model.retry_and_policy import TIES
 
 
 def tick(column: str) -> str:
@@ -37,7 +37,7 @@ JOB_TO_RUN = columns(COPIED)
 
 
 def with_nominal(policy: str, day: str) -> str:
-    """SQL for the policy of a run. It mirrors `rota.sched.model.policy.with_nominal`."""
+    """SQL for the policy of a run. It mirrors `rota.sched.model.retry_and_policy.with_nominal`."""
     merged = f"coalesce({policy}, '{{}}') || jsonb_build_object('nominal_date', {day})"
     return f"case when {day} is null then {policy} else {merged} end"
 
@@ -45,7 +45,7 @@ def with_nominal(policy: str, day: str) -> str:
 def whole_policy(of: str, *, job: bool = False) -> str:
     """SQL for a row's policy, including the entries that are stored in columns of their own.
 
-    It mirrors `rota.sched.model.policy.from_columns`. A trigger on the table `job` does the reverse, like `to_columns`.
+    It mirrors `rota.sched.model.retry_and_policy.from_columns`. A trigger on the table `job` does the reverse, like `to_columns`.
     """
     ties = {name: f"{of}.{column}" for name, column in TIES.items() if job or column in INHERITED}
     pairs = ", ".join(f"'{name}', {value}" for name, value in ties.items())

@@ -53,7 +53,7 @@ ALIVE = """claimed_at >= (select coalesce(min(low), '-infinity') from rota.duty 
 """Selects the live runs, without reading the index entries of runs that ended long ago.
 
 The column `low` of the table `duty` has a time at or before the oldest claim of a live run without `waits_for`. Sweeps
-keep it up to date (upkeep/sweep.py). A scan of the index run_claimed starts there, and so skips the entries of ended
+keep it up to date (upkeep/sweep_dead_nodes.py). A scan of the index run_claimed starts there, and so skips the entries of ended
 runs, which an old snapshot keeps from being vacuumed.
 
 The condition leaves out the runs that have a `waits_for`, and those whose `claimed_at` is in the future, because a redrive

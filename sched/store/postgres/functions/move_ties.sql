@@ -1,5 +1,5 @@
 -- Moves a job's ties, such as `app` and `needs`, from the policy to their own columns. Clients send
--- them as a part of the policy. sched/model/policy.py has the same rule in `to_columns`.
+-- them as a part of the policy. sched/model/retry_and_policy.py has the same rule in `to_columns`.
 create or replace function rota.move_ties() returns trigger language plpgsql stable security definer set search_path = pg_catalog, pg_temp as $$
 begin
   if jsonb_typeof(new.policy) = 'object' then

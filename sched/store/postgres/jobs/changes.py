@@ -12,7 +12,7 @@ from typing import Any
 from psycopg.types.json import Jsonb
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.edits import Cancel, Cancelled
-from rota.sched.model.policy import stored_field
+from rota.sched.model.retry_and_policy import stored_field
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.pauses import StoredPause, flagged_by
 from rota.sched.store.postgres import pauses

@@ -1,4 +1,4 @@
-"""Enforces the rates and hours of limits when a worker begins runs (`sched/model/limits/pace.py`).
+"""Enforces the rates and hours of limits when a worker begins runs (`sched/model/limits/rates_at_start.py`).
 
 Messages can wait in the broker and then arrive together, so the schedulers' check of the rate is not enough. The
 statements of `count_starts` need no transaction block.
@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 from rota.sched.model.limits.groups import gates_in
 from rota.sched.model.limits.hours import shut_out
-from rota.sched.model.limits.pace import TOLERANCE, LatestStart, costs_of, pace, rates_of
+from rota.sched.model.limits.rates_at_start import TOLERANCE, LatestStart, costs_of, pace, rates_of
 from rota.sched.store.common.limits.hours import with_hours
 from rota.sched.store.postgres.fragments.arrays import array
 from rota.sched.store.postgres.limits.limits import named_limits

@@ -23,7 +23,7 @@ create table rota.former_key (              -- keys that `on_conflict="keep"` ha
   request text not null
 );
 
-create table rota.latest_start (            -- the latest real start under each rate; sched/model/limits/pace.py has the rule
+create table rota.latest_start (            -- the latest real start under each rate; sched/model/limits/rates_at_start.py has the rule
   scope text primary key,                   -- a hash of the limit's name, with or without a key
   began timestamptz not null,
   matters timestamptz not null              -- housekeeping deletes the row after this time

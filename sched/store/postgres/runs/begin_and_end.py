@@ -16,7 +16,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import FEW
 from rota.sched.model.attempts import CUT_OFF, KEPT, TOGETHER, Begins, Begun, End, Standing
 from rota.sched.model.limits import JOB
-from rota.sched.model.limits.pace import MOMENT
+from rota.sched.model.limits.rates_at_start import MOMENT
 from rota.sched.model.run import pause_without_handler, unknown_to_worker
 from rota.sched.model.start_rules import CHECKED_AGAIN
 from rota.sched.model.states import SUSPECT_LOSSES, is_idle

@@ -10,7 +10,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.attempts import ACTED_OUTSIDE
 from rota.sched.model.dead import DeadFilter, DeadResult, DeadRow, Redrive
-from rota.sched.model.policy import stored_field
+from rota.sched.model.retry_and_policy import stored_field
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.postgres.access import may, rights_of
 from rota.sched.store.postgres.causes import HAS_CAUSE

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from rota.sched.model.expect import Expected
+from rota.sched.model.overdue import Expected
 from rota.sched.store.common.overdue import LISTED, Expecting
 from rota.sched.store.postgres.fragments.columns import tick
 from rota.sched.store.transaction import Queries, Query

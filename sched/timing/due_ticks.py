@@ -16,7 +16,7 @@ from typing import NamedTuple
 from rota.sched.base.durations import duration_text, rfc3339
 from rota.sched.base.stored_words import SERIES
 from rota.sched.timing.backlog import Backlog
-from rota.sched.timing.policies import MISFIRE, MOST_CATCHUP, Overlap
+from rota.sched.timing.schedule_policies import MISFIRE, MOST_CATCHUP, Overlap
 from rota.sched.timing.ticks import jitter_of, next_tick, nominal_of, nominal_times
 lazy from rota.sched.timing.schedule import Schedule
 

@@ -138,7 +138,7 @@ class Policy:
     retry: some of the numbers of a `Retry`.
     timeout: the time limit of each attempt, in seconds.
     expires: the time after a run's due time within which each attempt has to start, in seconds.
-    expect: the time within which a schedule has to succeed again, in seconds (`rota.sched.model.expect`).
+    expect: the time within which a schedule has to succeed again, in seconds (`rota.sched.model.overdue`).
     priority: from 0 to MOST_URGENT. It is 0 only if that overrides a default.
     deadline: when a run has to have succeeded, in seconds from its tick. A job that runs once can have RFC 3339 text instead.
     on_late: the name of the handler that hears of a late run.

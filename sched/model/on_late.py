@@ -14,7 +14,7 @@ from rota.sched.model.inheritance import CHECKSUM
 from rota.sched.model.job import NewJob
 from rota.sched.model.names import late_parameter, latest
 from rota.sched.model.on_dead import ReportedRun, policy_of, reaction
-from rota.sched.model.policy import MOST_URGENT, Policy
+from rota.sched.model.retry_and_policy import MOST_URGENT, Policy
 from rota.sched.timing.schedule import Once
 lazy from rota.sched.model.names import Announced
 

@@ -6,8 +6,8 @@ from itertools import takewhile
 from typing import NamedTuple, get_args
 
 from rota.sched.timing.backlog import Backlog
-from rota.sched.timing.plan import Advance, advance_all
-from rota.sched.timing.policies import MISFIRE, DstGap, DstOverlap
+from rota.sched.timing.due_ticks import Advance, advance_all
+from rota.sched.timing.schedule_policies import MISFIRE, DstGap, DstOverlap
 from rota.sched.timing.ticks import Fire, fires, next_tick
 from rota.sched.timing.zones import changes
 lazy from rota.sched.timing.schedule import Schedule

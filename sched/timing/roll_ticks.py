@@ -12,7 +12,7 @@ from itertools import islice, takewhile
 from rota.sched.timing.cron import YEARS
 from rota.sched.timing.times import LAST_SECOND, SECOND, Times
 lazy from rota.sched.timing.calendars import Calendar
-lazy from rota.sched.timing.policies import Roll
+lazy from rota.sched.timing.schedule_policies import Roll
 
 _DAY = timedelta(days=1)
 FARTHEST = 366

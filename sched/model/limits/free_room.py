@@ -12,7 +12,7 @@ from rota.sched.model.limits.circuit import KEY_ROW, Circuit, circuit_of, key_ro
 from rota.sched.model.limits.gates import SWEPT, barrier_owner
 from rota.sched.model.limits.groups import HeldGroup, Slot, gates_in, queue_in
 from rota.sched.model.limits.hours import closure_of, hours_texts
-from rota.sched.model.limits.pace import LEAD, MOMENT
+from rota.sched.model.limits.rates_at_start import LEAD, MOMENT
 
 SLACK = 0.1
 """At most this many seconds' worth of a rate's starts may wait for a worker, so that runs never pile up."""
@@ -21,7 +21,7 @@ EARLY = 0.005
 _SOON = 2 * MOMENT
 """A limit's state keeps only the starts that are planned within this many seconds, so that it does not grow with its keys.
 
-A slower rate counts from the latest start, for which each key has a row of its own (`pace.py`).
+A slower rate counts from the latest start, for which each key has a row of its own (`rates_at_start.py`).
 """
 
 
@@ -200,7 +200,7 @@ class Gauge:
 
 
 class CostGauge(Gauge):
-    """The gauge of a limit with a cost (`cost.py`). Its rates need no state, because each start records its cost (`pace.py`).
+    """The gauge of a limit with a cost (`cost.py`). Its rates need no state, because each start records its cost (`rates_at_start.py`).
 
     Here `_waiting` sums costs, and `_latest` has the time at which a rate has covered all starts so far.
     """

@@ -7,7 +7,7 @@ from typing import Any, Literal
 
 from rota.sched.model.limits.circuit import KEY_ROW
 from rota.sched.model.limits.gates import StoredLimit, stored_key
-from rota.sched.model.policy import given
+from rota.sched.model.retry_and_policy import given
 
 EraseProgress = Callable[[Literal["cancelling", "waiting", "deleting"], int], object]
 

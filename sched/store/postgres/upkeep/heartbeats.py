@@ -1,4 +1,4 @@
-"""Statements with which nodes join, send heartbeats and leave. sweep.py finds the dead ones."""
+"""Statements with which nodes join, send heartbeats and leave. sweep_dead_nodes.py finds the dead ones."""
 
 from collections.abc import Mapping
 from typing import Any

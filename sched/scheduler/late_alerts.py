@@ -13,7 +13,7 @@ from rota.sched.base.sizes import LEFT_OUT
 from rota.sched.client.explain import examining, explain
 from rota.sched.client.plans import Plan, relay
 from rota.sched.client.show import showing
-from rota.sched.model.late import Found, alert_for, on_late_of
+from rota.sched.model.on_late import Found, alert_for, on_late_of
 from rota.sched.model.request import args_text
 from rota.sched.store.common import late_runs
 from rota.sched.store.common.late_runs import Report
