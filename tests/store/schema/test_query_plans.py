@@ -22,7 +22,7 @@ from rota.sched.store.postgres.reading import lists
 from rota.sched.store.postgres.runs import begin_and_end, overtaking, urgent
 from rota.sched.store.postgres.runs.claim import POLL, PROBE, READY, URGENT_READY, claim_text
 from rota.sched.store.postgres.schedules import fire_schedules
-from rota.sched.store.postgres.upkeep import clock_changes, housekeeping
+from rota.sched.store.postgres.upkeep import clock_changes, housekeeping, sweep_dead_nodes
 from rota.sched.store.transaction import Query, transaction
 
 if TYPE_CHECKING:
@@ -426,7 +426,7 @@ def test_outdated_statistics_do_not_stall_sweeps(cluster):
     cluster.sql("update rota.run set scheduler = %s, owner = owner - owner + %s, ready_at = null", node, node)
     cluster.run(store.leave(node))
     done = duties()
-    assert done.requeued + done.adopted == sweeping.PORTION
+    assert done.requeued + done.adopted == sweep_dead_nodes.PORTION
 
 
 @pytest.mark.tier("long")
@@ -509,7 +509,7 @@ def test_sweeps_and_status_skip_dead_rows_that_an_old_snapshot_keeps(cluster, st
         seen = {**lanes, "lows": array([cluster.sql("select clock_timestamp()")[0][0].isoformat()] * PARTITIONS)}
         txns = {
             "sweep": cluster.store.sweep(60, [], 0),
-            "lost": _alone(sweeping.LOST, {"empty": [], "after": 3600}),
+            "lost": _alone(sweep_dead_nodes.LOST, {"empty": [], "after": 3600}),
             "owned": _alone(begin_and_end.OWNED, {"node": worker, **held}),
             "runs": _alone(lists.STATUS_RUNS),
             "oldest": _alone(lists.STATUS_OLDEST, seen),
