@@ -17,6 +17,7 @@ OUT_OF_REACH = (
     "exports and backups, and the database's own logs and free pages",
     "messages, events and notices that are already in RabbitMQ, and the results and events of other frameworks",
     "logs, traces and metrics",
+    "calendars, which belong to no tenant",
     "your own tables, and your code, which may submit or declare jobs again",
     "what jobs without this tenant have received, the names of declared schedules, and limit keys other than the tenant",
 )

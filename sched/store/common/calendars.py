@@ -55,15 +55,11 @@ def read_calendars(store: Store, names: Iterable[str | None]) -> Queries[dict[st
     return _by_name((yield from _rows(store, sorted({name for name in names if name}))))
 
 
-def stored_names(store: Store) -> Queries[list[str]]:
-    return sorted(name for (name,) in (yield store.query(f"select name from {store.prefix}calendar")))
-
-
 def bound(store: Store, schedule: Schedule) -> Queries[Schedule]:
     """Binds a schedule to its stored calendar, to read its ticks. Raises UsageError if there is no such calendar."""
     if (name := schedule.own_calendar) is None:
         return schedule
-    return (yield from _using(store, schedule, (yield from _rows(store, [name]))))
+    return schedule.using(_found(name, (yield from _rows(store, [name]))))
 
 
 def bound_and_locked(store: Store, schedule: Schedule) -> Queries[Schedule]:
@@ -75,16 +71,13 @@ def bound_and_locked(store: Store, schedule: Schedule) -> Queries[Schedule]:
 
 def locked_calendar(store: Store, name: str) -> Queries[Calendar]:
     """Reads a calendar, and keeps others from deleting it until the transaction ends. Raises UsageError if there is none."""
-    return (yield from _found(store, name, (yield from store.lock_calendars([name]))))
+    return _found(name, (yield from store.lock_calendars([name])))
 
 
-def _using(store: Store, schedule: Schedule, rows: Sequence[Any]) -> Queries[Schedule]:
-    return schedule.using((yield from _found(store, str(schedule.own_calendar), rows)))
-
-
-def _found(store: Store, name: str, rows: Sequence[Any]) -> Queries[Calendar]:
+def _found(name: str, rows: Sequence[Any]) -> Calendar:
+    """The error suggests no stored calendar, because a tenant or an AMQP sender may read it, and names can be those of customers."""
     if not rows:
-        raise unknown(name, (yield from stored_names(store)))
+        raise unknown(name)
     return parsed_calendar(*rows[0])
 
 
@@ -101,7 +94,7 @@ def with_calendars(store: Store, jobs: Sequence[NewJob]) -> Queries[Sequence[New
         if name not in rows:
             rows[name] = yield from store.lock_calendars([name])
         if schedule not in ready:
-            ready[schedule] = yield from _using(store, schedule, rows[name])
+            ready[schedule] = schedule.using(_found(name, rows[name]))
     return [job._replace(when=ready.get(job.when, job.when)) for job in jobs]
 
 
@@ -128,7 +121,8 @@ def all_calendars(store: Store) -> Queries[list[Calendar]]:
 def one_calendar(store: Store, name: str) -> Queries[Calendar]:
     if rows := (yield from _rows(store, [name])):
         return parsed_calendar(*rows[0])
-    raise NotFound(str(unknown(name, (yield from stored_names(store)))))
+    stored = yield store.query(f"select name from {store.prefix}calendar")
+    raise NotFound(str(unknown(name, [each for (each,) in stored])))
 
 
 def write_calendar(store: Store, calendar: Calendar) -> Queries[bool]:

@@ -138,7 +138,7 @@ def test_the_status_lists_the_keys_that_are_stuck_longest(line):
 
 def test_a_store_that_knows_only_blocked_keys_shows_those():
     row = {"order_key": "a", "job_id": "1", "behind": 2}
-    empty = dict.fromkeys(["members", "queues", "deaths", "days", "clashes"], ())
+    empty = dict.fromkeys(["nodes", "queues", "deaths", "days", "clashes"], ())
     empty |= {name: {} for name in ("due_s", "partitions", "jobs", "runs")}
     blocked = {"count": 1, "longest": [row]}
     view = summary(now="2026-01-01T00:00:00Z", oldest_running=None, keep=None, dead=1, blocked_keys=blocked, **empty)

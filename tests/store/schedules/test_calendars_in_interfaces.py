@@ -143,7 +143,9 @@ def test_an_amqp_update_gives_a_schedule_a_calendar(client):
 def test_a_preview_reads_an_own_calendar_from_the_store(rota):
     shown = rota("preview", *options(WHENS["rolled"]), "--after", "2030-12-01", "--count", "1")
     assert re.search("Mon 2030-12-30 17:00.*Stocktaking", shown)
-    assert "did you mean 'office'" in rota("preview", "@daily", "--calendar", "ofice", "--roll", "skip", code=2)
+    assert "no calendar 'ofice': see `rota calendars`" in rota(
+        "preview", "@daily", "--calendar", "ofice", "--roll", "skip", code=2
+    )
 
 
 def test_a_preview_needs_no_store_for_a_code(tmp_path, monkeypatch):

@@ -174,5 +174,5 @@ def test_wrong_declarations_are_refused():
     other.calendar("firm")
     with pytest.raises(UsageError, match="declare different calendars 'firm'"):
         Sandbox([app, other])
-    with Sandbox(app) as sandbox, pytest.raises(UsageError, match="did you mean 'firm'"):
+    with Sandbox(app) as sandbox, pytest.raises(UsageError, match="there is no calendar"):
         sandbox.client.apply(payroll(cron("0 9 * * *", calendar="firma", roll="skip")))

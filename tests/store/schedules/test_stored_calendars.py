@@ -59,8 +59,10 @@ def test_a_client_stores_lists_and_deletes_calendars(client):
     assert client.calendar("US").base == "US"
     with pytest.raises(UsageError, match="names in capitals are codes"):
         client.set_calendar("US", base="US")
-    with pytest.raises(UsageError, match=r"no calendar 'factry'.*factory"):
+    with pytest.raises(UsageError, match=r"no calendar 'factry'.*`rota calendars`"):
         client.submit(PAY, payday(calendar="factry"))
+    with pytest.raises(NotFound, match="did you mean 'factory'"):
+        client.calendar("factry")
     job = client.for_tenant("acme").submit(PAY, payday(), name="payroll")
     client.pause(job)
     with pytest.raises(Conflict, match="in use by payroll"):
@@ -75,6 +77,20 @@ def test_a_client_stores_lists_and_deletes_calendars(client):
     client.cancel(job)
     client.delete_calendar("bank")
     assert client.calendars() == []
+
+
+@on_every_store
+def test_an_error_shows_a_tenant_no_name_of_another_calendar(client):
+    client.set_calendar("customer-globex")
+    acme = client.for_tenant("acme")
+    job = acme.submit(PAY, payday())
+    for request in (
+        lambda: acme.submit(PAY, payday(calendar="customer-acme")),
+        lambda: acme.update(job, calendar="customer-acme"),
+    ):
+        with pytest.raises(UsageError, match="there is no calendar 'customer-acme'") as refused:
+            request()
+        assert "globex" not in str(refused.value)
 
 
 @on_every_store

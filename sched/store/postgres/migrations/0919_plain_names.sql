@@ -2,6 +2,11 @@
 
 alter table rota.run rename column limits to limit_group;
 alter table rota.dead rename column limits to limit_group;
+-- An index keeps its own copy of a column's name.
+alter table rota.run_slots rename column limits to limit_group;
+alter table rota.run_held rename column limits to limit_group;
+alter table rota.run_urgent_held rename column limits to limit_group;
+
 alter table rota.run rename column given_turn_at to promoted_at;
 alter table rota.step rename column turn to outcome_number;
 alter table rota.step rename column after_turn to after_outcome;
