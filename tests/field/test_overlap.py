@@ -89,7 +89,6 @@ def test_ovl_01_skip_starts_no_second_copy_and_records_the_ticks_in_between(fiel
     )
 
 
-@pytest.mark.tier("core")
 def test_ovl_02_a_policy_applies_to_its_schedule_and_not_to_other_jobs_of_the_handler(field):
     """While a run of the schedule is alive, a command, a one-off job and another schedule use the same handler. All of them run
     at once, and the schedule's next tick does not wait for them. Without `where job_id = any(%(ids)s::uuid[])` in

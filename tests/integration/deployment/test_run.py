@@ -93,7 +93,6 @@ def stop(process):
     assert process.wait(BOUND) == 0
 
 
-@pytest.mark.tier("core")
 def test_three_start_at_once_on_an_empty_database_and_a_killed_one_loses_and_doubles_nothing(shop):
     shop.env["SCHEDULES"] = "nightly"
     three = [shop.start("run", "--migrate", "--concurrency", "2") for _ in range(3)]

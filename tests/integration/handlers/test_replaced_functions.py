@@ -6,7 +6,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
 from rota import Client
 from rota.sched.base.replacements import REASONS
 
@@ -14,7 +13,6 @@ from tests.integration.conftest import fleet_on
 from tests.integration.handlers import guest_app
 from tests.waiting import BOUND
 
-pytestmark = pytest.mark.tier("core")
 OF_WORKERS = {name for name in REASONS if not name.startswith(("celery", "django"))}
 
 

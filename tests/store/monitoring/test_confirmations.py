@@ -17,7 +17,7 @@ from tests.store.steps import test_steps_interfaces
 from tests.store.steps.test_children import child, children, settle
 from tests.store.stores import POSTGRES, on
 
-pytestmark = [pytest.mark.tier("core"), on(POSTGRES, "sqlite")]
+pytestmark = on(POSTGRES, "sqlite")
 shop, said = test_steps_interfaces.shop, test_steps_interfaces.said
 
 

@@ -16,7 +16,7 @@ from tests.store.monitoring.test_screens import send, text
 from tests.store.steps.test_children import child, settle
 from tests.store.stores import POSTGRES, on
 
-pytestmark = [pytest.mark.tier("core"), on(POSTGRES, "sqlite")]
+pytestmark = on(POSTGRES, "sqlite")
 shop, said, shown = test_confirmations.shop, test_confirmations.said, test_confirmations.shown
 
 

@@ -12,7 +12,7 @@ from tests.store.monitoring.test_screens import page, text
 from tests.store.steps.test_steps_interfaces import said, shop
 from tests.store.stores import POSTGRES, on
 
-pytestmark = [pytest.mark.tier("core"), on(POSTGRES, "sqlite")]
+pytestmark = on(POSTGRES, "sqlite")
 
 __all__ = ["said", "shop"]
 

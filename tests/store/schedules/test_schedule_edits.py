@@ -56,7 +56,6 @@ def ticks(schedule, since, until):
     return found
 
 
-@pytest.mark.tier("core")
 @pytest.mark.parametrize("seed", [0, 1, repeat(2), repeat(3)])
 async def test_each_tick_runs_once_despite_changes_at_any_time(year, seed):
     """Without `_settle` in `amend` (sched/timing/edit.py) ticks that wait for their jitter or are due right now are lost.

@@ -20,6 +20,8 @@ from rota.testing import Sandbox
 from tests.unit.agents import test_pydantic_ai
 from tests.unit.agents.test_pydantic_ai import INSERT, KINDS, helper, refunds, result_of, resuming, scripted
 
+pytestmark = pytest.mark.tier("rest")
+
 start = test_pydantic_ai.start
 TOKEN = "helper/1/deferred_tool_calls"
 TWO = [("refund", {"cents": 1}), ("refund", {"cents": 2})]

@@ -12,6 +12,8 @@ from rota import App, Limit, NoRetry, Retry
 from rota.contrib.pydantic_ai import RotaDurability
 from rota.testing import Sandbox
 
+pytestmark = pytest.mark.tier("rest")
+
 QUOTA = Limit("model", rate="1000000/s", cost="tokens")
 
 

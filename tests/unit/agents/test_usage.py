@@ -40,6 +40,8 @@ from tests.unit.agents.test_pydantic_ai import (
     start,
 )
 
+pytestmark = pytest.mark.tier("rest")
+
 __all__ = ["start"]
 
 QUOTA = Limit("model", rate="60000/m", cost="tokens")

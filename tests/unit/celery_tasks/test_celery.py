@@ -31,6 +31,8 @@ from sqlalchemy import text
 
 from tests.waiting import BOUND
 
+pytestmark = pytest.mark.tier("rest")
+
 
 @pytest.fixture
 def celery():

@@ -11,6 +11,8 @@ from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import other, outcomes, reason, redrive
 from tests.waiting import until
 
+pytestmark = pytest.mark.tier("rest")
+
 start = test_steps.start
 
 

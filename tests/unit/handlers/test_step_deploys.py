@@ -10,6 +10,8 @@ from rota import Context, Snooze, after
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import failing, outcomes, reason, redrive
 
+pytestmark = pytest.mark.tier("rest")
+
 start = test_steps.start
 
 

@@ -11,6 +11,8 @@ from rota.workers.steps import step_parking
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import outcomes
 
+pytestmark = pytest.mark.tier("rest")
+
 start = test_steps.start
 
 

@@ -27,6 +27,8 @@ from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import after_a_while, failing, outcomes, reason
 from tests.waiting import BOUND
 
+pytestmark = pytest.mark.tier("rest")
+
 start = test_steps.start
 
 

@@ -62,6 +62,7 @@ def test_the_stored_words_are_those_of_earlier_releases():
     )
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(
     ("maker", "templates", "folders"),
     [

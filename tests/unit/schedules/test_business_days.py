@@ -185,6 +185,7 @@ def claim(schedule, cursor, mark, now):
     return plan
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("swept", [True, False])
 @pytest.mark.parametrize("policy", [{"roll": "previous"}, {"roll": "next"}, {"business_day": -1}, {"business_day": 2}])
 def test_each_month_runs_once_while_its_calendar_keeps_changing(policy, swept):

@@ -177,6 +177,7 @@ KINDS = {
 }
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("seed", [0, *map(repeat, range(1, 20))])
 def test_each_period_has_one_run_despite_three_edits(kind, seed):

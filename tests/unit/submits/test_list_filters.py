@@ -226,6 +226,7 @@ def test_the_work_of_sqlite_for_a_page_of_history_does_not_grow_with_history(whi
     assert 0 < work[1] < 1.5 * work[0]
 
 
+@pytest.mark.tier("rest")
 def test_mypy_finds_a_misspelled_policy_filter_and_key(tmp_path):
     lines = [
         "from rota import Client, cron, every",

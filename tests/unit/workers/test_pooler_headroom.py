@@ -47,7 +47,7 @@ async def test_a_probe_that_fails_after_the_wait_for_it_logs_nothing(caplog):
 def test_the_end_of_an_attempt_does_not_wait_for_a_probe_that_it_has_started():
     """Behind a full pooler, the probe would get its connection only after that end."""
     watch_pools()
-    attempt, free = Mock(work={}), threading.Event()
+    attempt, free = Mock(execution=Mock(unfinished={})), threading.Event()
     headroom, variables = Headroom(Mock(run=lambda _: free.wait())), copy_context()
     variables.run(CURRENT.set, Mock(_whole=attempt))
     probe = variables.run(headroom._start_probe)

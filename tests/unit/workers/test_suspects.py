@@ -49,8 +49,8 @@ class Process(Suspects):
         attempt = attempt or a_delivered_attempt()
         self.messages.reset_mock()
         self.offer(attempt.delivered)
-        assert self.messages.defer.called == (self.turn != attempt.run.key)
-        return self.turn == attempt.run.key
+        assert self.messages.defer.called == (self.current != attempt.run.key)
+        return self.current == attempt.run.key
 
     def begins_others(self):
         assert self.due() is None
