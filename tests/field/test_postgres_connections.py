@@ -51,7 +51,7 @@ COMMITS = {
     "submit": "insert into rota.key as k",
     "submit of a plain job": "insert into rota.job (id, part, next_run_at, scheduled_for,",
     "claim": "delete from rota.job j using due",
-    "dispatch": "dispatch = case when x.limits is null",
+    "dispatch": "dispatch = case when x.limit_group is null",
     "begin": "set state = 'running', owner",
     "finish": "from gone where outcome <> 'dead'",
     "retry": "dispatch = case when not x.again",
