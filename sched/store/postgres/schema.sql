@@ -477,7 +477,8 @@ create index member_live on rota.member (id) where state = 'live';
 create index member_ended on rota.member (ended_at) where state <> 'live';
 
 create table rota.duty (                    -- tasks that one scheduler at a time performs, while it locks the task's row.
-                                            -- Handlers that add existing jobs to a batch update the row `edges`, so they run one at a time
+                                            -- Handlers that add existing jobs to a batch update the row `edges`, so they run one at a time.
+                                            -- The row `turns` is the lock of limits (`lock_limits`)
   name text primary key,
   ran_at timestamptz not null default to_timestamp(0),
   told jsonb,                               -- the results of its last round
@@ -735,5 +736,5 @@ create index signal_unread on rota.signal (job_id) where follows and taken_by is
 insert into rota.store default values;
 insert into rota.migration values ('0919');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
-insert into rota.duty (name) values ('recovery'), ('retention'), ('limits');
+insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (amqp_user, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

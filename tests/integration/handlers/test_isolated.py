@@ -463,8 +463,7 @@ async def test_progress_and_checkpoints_outlive_the_process(cluster, store_url):
             await found.run(attempt)
         assert json.loads(attempt.progress) == {"fraction": 0.5, "note": "half"}
         ((kept,),) = cluster.sql("select checkpoint::text from rota.run")
-        again = attempt_of("steps", begun=begun)
-        again.writes.checkpoint = kept
+        again = attempt_of("steps", begun=begun._replace(checkpoint=kept))
         assert json.loads((await found.run(again)).result) == {"page": 1}
 
 

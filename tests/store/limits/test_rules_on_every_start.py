@@ -288,7 +288,7 @@ def test_a_queue_without_workers_does_not_use_up_the_rate_of_another(place):
 
 @on_every_store
 def test_a_run_that_is_a_moment_too_early_keeps_its_message(place, monkeypatch):
-    for store in ("postgres.jobs", "sql"):
+    for store in ("postgres.runs", "sql"):
         monkeypatch.setattr(f"rota.sched.store.{store}.begin_and_end.MOMENT", 3600)
     gate, published = two_that_have_waited(place.cluster)
     (standing,) = place.cluster.begins(gate.worker, *published).refused.values()

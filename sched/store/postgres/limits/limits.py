@@ -16,7 +16,7 @@ from rota.sched.store.postgres.pauses import FIELDS, write_pauses
 from rota.sched.store.transaction import Queries, Query, first_value
 lazy from rota.sched.model.limits.admission import HeldGroup
 
-LOCK = "select clock_timestamp() from rota.duty where name = 'limits' for update"
+LOCK = "select clock_timestamp() from rota.duty where name = 'turns' for update"
 LIMITS = f"""
 select name, handlers, code, own, gauge_state,
   (select array[{FIELDS}] from rota.pause p where p.kind = 'limit' and p.target = l.name) from rota.limits l"""

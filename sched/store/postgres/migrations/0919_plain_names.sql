@@ -14,5 +14,3 @@ alter table rota.step rename column after_turn to after_outcome;
 alter table rota.mailbox_letter rename to mailbox_message;
 alter table rota.mailbox_message rename constraint mailbox_letter_pkey to mailbox_message_pkey;
 alter sequence rota.mailbox_letter_id_seq rename to mailbox_message_id_seq;
-
-update rota.duty set name = 'limits' where name = 'turns';

@@ -104,7 +104,7 @@ A scheduler without a `history_keep` waits as long for any scheduler that has on
 """
 
 # Schedulers lock these rows to coordinate their work. An operator or a restored backup may have removed them.
-ROWS = "insert into rota.duty (name) values ('recovery'), ('retention'), ('limits') on conflict do nothing"
+ROWS = "insert into rota.duty (name) values ('recovery'), ('retention'), ('turns') on conflict do nothing"
 ROUND = f"""
 select exists (select from rota.job j where {OLD_RULES}),
   exists (select from rota.job where policy ? 'expect') or exists (select from rota.expected),

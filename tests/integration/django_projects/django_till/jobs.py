@@ -90,7 +90,7 @@ def records_in_plain_transactions(ctx) -> None:
 
 @app.handler(retry=ONCE)
 def given_up(ctx) -> str:
-    with mock.patch.object(ctx._attempt, "phase", new="given_up"), transaction.atomic():
+    with mock.patch.object(ctx._attempt.execution, "phase", new="given_up"), transaction.atomic():
         try:
             return note.call("lost with the run").submit().id
         except Superseded:
