@@ -2,13 +2,13 @@
 
 import json
 import sys
+from dataclasses import replace
 
 from rota import App, Client, Limit, __version__, after, every
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
 from rota.sched.model.limits import PauseLimit
 from rota.sched.model.request import new_job
-from rota.sched.model.retry_and_policy import Policy
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store import values
 from rota.workers.simulated import SimulatedWorker
@@ -67,7 +67,8 @@ def fill(client):
     nodes.end(runs["ended"], "succeeded")
     ids["second"] = client.submit(work.call("second"), key="document", on_conflict="replace").id
     ids["waiter"] = client.submit(work.call("waiter"), needs=[client.submit(work.call("member"), after("1d"))]).id
-    report = new_job(work.call("report"), after("1d"))._replace(policy=Policy(dead="a run", meta={"app": "mine"}))
+    report = new_job(work.call("report"), after("1d"))
+    report = report._replace(policy=replace(report.policy, dead="a run", meta={"app": "mine"}))
     ids["report"] = client.run(client.store.submit([report]))[0].id
     client.run(client.store.limits(PauseLimit("one", None, "ann")))
     nodes.end(runs["paused"], "retry", redispatch=True)
