@@ -13,7 +13,7 @@ lazy from rota.cli.files.closed_days import read_days
 lazy from rota.cli.render import output
 lazy from rota.sched.client.client import Client
 lazy from rota.sched.store.views import Row
-lazy from rota.sched.timing.calendars import WEEKDAYS, Calendar, Span, check_own_name, is_code, of_code, spans
+lazy from rota.sched.timing.calendars import WEEKDAYS, Calendar, Span, check_full_name, is_code, of_code, spans
 
 group = add_group("calendars", "Store a company's own calendars, and show closed days.")
 DAYS = {
@@ -26,7 +26,7 @@ DAYS = {
     ),
     **ENCODING,
 }
-Name = Annotated[str, typer.Argument(metavar="NAME", help="The name of the calendar.")]
+Name = Annotated[str, typer.Argument(metavar="NAME", help="The name of the calendar. That of a tenant is TENANT/NAME.")]
 
 
 @command("rota calendars list", "rota calendars list --json", group=group)
@@ -91,7 +91,7 @@ def set_(name: Name, client: Client, base: str | None, weekend: str | None, **gi
 
     The change reaches all its schedules at once. Without --base and --weekend, the weekend is Saturday and Sunday.
     """
-    check_own_name(name)
+    check_full_name(name)
     days = None if weekend is None else [] if weekend == "none" else weekend.replace(",", " ").split()
     closed, opened = _days(**given)
     if not (base or weekend or closed or opened):
@@ -102,7 +102,7 @@ def set_(name: Name, client: Client, base: str | None, weekend: str | None, **gi
 @command("rota calendars add factory --closed '2030-05-31=Bridge day'", options=DAYS, group=group)
 def add(name: Name, client: Client, **given: Any) -> None:
     """Add closed or open days to a stored calendar, and keep the rest of it."""
-    check_own_name(name)
+    check_full_name(name)
     closed, opened = _days(**given)
     if not closed and not opened:
         raise UsageError("there is nothing to add: give --closed, --open or --file")

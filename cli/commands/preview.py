@@ -21,7 +21,7 @@ lazy from rota.cli.render import output
 lazy from rota.sched.store.common.calendars import bound
 lazy from rota.sched.store.transaction import transaction
 lazy from rota.sched.timing.advice import advice, exclusion_advice
-lazy from rota.sched.timing.calendars import unknown
+lazy from rota.sched.timing.calendars import tenant_of, unknown
 lazy from rota.sched.timing.compare_policies import ClockChange, clock_changes, outage
 lazy from rota.sched.timing.schedule import Schedule, when_from_json
 lazy from rota.sched.timing.ticks import Fire, fires, jitter_of
@@ -119,7 +119,7 @@ def _with_calendar(schedule: Schedule, store: str | None) -> Schedule:
     except UsageError as error:
         raise UsageError(f"{error}; without a store, {unknown(name, ())}") from None
     with client:
-        return client.run(transaction(reads=True)(bound)(client.store, schedule))
+        return client.run(transaction(reads=True)(bound)(client.store, schedule, tenant_of(name)))
 
 
 def _show_fires(schedule: Schedule, after: datetime, count: int, job: str | None) -> None:

@@ -46,8 +46,8 @@ class SubmitForm(Form):
     async def timing(self, desk: Desk, typed: Query) -> Timing | None:
         if not self.previews:
             return None
-        client, schedule = desk.client, _schedule(typed)
-        schedule = await client.run(transaction(reads=True)(bound)(client.store, schedule))
+        client, schedule, tenant = desk.client, _schedule(typed), typed.get("tenant", "").strip() or None
+        schedule = await client.run(transaction(reads=True)(bound)(client.store, schedule, tenant))
         now = await client.run(transaction(reads=True)(client.store.clock)())
         first_tick(schedule, now)  # raises if there is none
         return timing_of(schedule, first_ticks(schedule, now, TICKS), exclusion_advice(schedule, now), is_new=True)

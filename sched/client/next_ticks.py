@@ -29,7 +29,7 @@ def coming_ticks(store: Store, target: str, count: int) -> Plan[list[datetime]]:
         return [cursor]
     schedule, now = Schedule.from_json(job["schedule"]), (yield transaction(reads=True)(store.clock)())
     if schedule.own_calendar:
-        schedule = yield transaction(reads=True)(bound)(store, schedule)
+        schedule = yield transaction(reads=True)(bound)(store, schedule, job["tenant"])
     due = datetime.fromisoformat(job["next_run_at"] or job["scheduled_for"])
     plan = advance_all(schedule, view.id, cursor, due, now, live=len(view.runs), left=left)
     later = ticks_from(schedule, plan.next, None if left is None else left - len(plan.runs))

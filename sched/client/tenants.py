@@ -16,13 +16,15 @@ THROUGH_THE_STORE = frozenset({
     "jobs", "last_runs", "members", "next_ticks", "pause", "redrive", "resume", "retry", "schedules", "signal", "submit_many",
     "trigger", "update", "wait",
 })  # fmt: skip
+OF_CALENDARS = frozenset({"calendar", "calendars", "delete_calendar", "set_calendar"})
+"""The requests that add the tenant to a calendar's name."""
 WITH_KEYWORD = frozenset({"erase", "runs", "submit", "timeline"})
 """The requests that get the client's tenant as their keyword `tenant`."""
 
 
 def keywords(tenant: str, method: str, given: dict[str, Any]) -> dict[str, Any]:
     """Returns the keywords for a request of a tenant's client. Raises UsageError if that client may not make it."""
-    if method not in THROUGH_THE_STORE and method not in WITH_KEYWORD:
+    if method not in THROUGH_THE_STORE and method not in OF_CALENDARS and method not in WITH_KEYWORD:
         raise whole_store(tenant, method)
     if given.get("tenant") is not None:
         check_own(tenant, given["tenant"])

@@ -603,9 +603,9 @@ class WriteMethods(Base):
 
             client.erase(tenant="acme")
 
-        That includes history, dead runs, steps, streams, signals, logs, job keys, names, events, limits and the rights of AMQP
-        users. No `on_cancel` or `on_dead` runs. A job of another tenant that needs the success of an unfinished or dead job is
-        cancelled. If it reads the result of an erased job, it gets `ResultLost`.
+        That includes history, dead runs, steps, streams, signals, logs, job keys, names, events, calendars, limits and the rights
+        of AMQP users. No `on_cancel` or `on_dead` runs. A job of another tenant that needs the success of an unfinished or dead job
+        is cancelled. If it reads the result of an erased job, it gets `ResultLost`.
 
         Rota commits in small batches, and keeps the tenant paused until the end. If an erase is interrupted, repeat it.
 

@@ -17,7 +17,6 @@ OUT_OF_REACH = (
     "exports and backups, and the database's own logs and free pages",
     "messages, events and notices that are already in RabbitMQ, and the results and events of other frameworks",
     "logs, traces and metrics",
-    "calendars, which belong to no tenant",
     "your own tables, and your code, which may submit or declare jobs again",
     "what jobs without this tenant have received, the names of declared schedules, and limit keys other than the tenant",
 )
@@ -32,7 +31,7 @@ class Erased:
     running: those of the live runs that were running.
     dead: dead runs.
     ended: runs in the history.
-    other: job keys, names, events, limits and rights.
+    other: job keys, names, events, calendars, limits and rights.
     out_of_reach: the places that may still have data of the tenant, as text for people.
     """
 

@@ -1,7 +1,8 @@
 """Says which days are business days. Pure.
 
 The package `holidays` names countries, regions and exchanges by codes such as "US", "DE-BE" or "NYSE". A company's own
-calendar adds closed and open days to a code, and has a lower-case letter in its name.
+calendar adds closed and open days to a code, and has a lower-case letter in its name. A calendar that belongs to a
+tenant has the full name `TENANT/NAME`.
 """
 
 import re
@@ -18,6 +19,7 @@ lazy from difflib import get_close_matches
 
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.errors import UsageError
+from rota.sched.base.ids import check_name
 lazy import holidays
 
 WEEKDAYS = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
@@ -55,6 +57,7 @@ class Calendar:
 
     Args:
         name: up to 100 letters, digits, dots, hyphens and underscores. A name in capitals is a code, so use lower case.
+            The name of a tenant's calendar begins with the tenant, as in "acme/office".
         base: the code of the country, region or exchange whose holidays and weekend apply.
         closed: more days that are no business days: dates, or ranges that include both ends. A mapping gives each a name.
         open: business days in spite of the weekend, a holiday or a range in `closed`. It has the same forms.
@@ -88,7 +91,7 @@ class Calendar:
             object.__setattr__(self, field, value)
         definition = self.to_json()
         if base is None or definition != {"base": name}:
-            check_own_name(name)
+            check_full_name(name)
         self._check_contradictions()
         object.__setattr__(self, "stamp", hashlib.sha256(json.dumps(definition).encode()).hexdigest()[:12])
 
@@ -137,11 +140,42 @@ class Calendar:
 
 def is_code(name: str) -> bool:
     """Whether a name is spelled like a code, which is in capitals. The code need not exist."""
-    return name.isupper()
+    return name.rpartition("/")[2].isupper()
+
+
+def tenant_of(name: str) -> str | None:
+    """The tenant in a calendar's full name. None if all tenants share the calendar."""
+    return name.rpartition("/")[0] or None
+
+
+def full_name(name: str, tenant: str | None) -> str:
+    """Checks a name that a client has given, and adds the client's tenant."""
+    check_full_name(name)
+    if tenant is None or tenant_of(name) == tenant:
+        return name
+    check_own_name(name)
+    check_full_name(name := f"{tenant}/{name}")
+    return name
+
+
+def meanings(name: str, tenant: str | None) -> tuple[str, ...]:
+    """The full names for which a name can stand in a job of this tenant. The first that is stored applies."""
+    if "/" in name:
+        return (name,) if tenant_of(name) == tenant else ()
+    return (name,) if tenant is None else (f"{tenant}/{name}", name)
+
+
+def check_full_name(name: object) -> None:
+    """Checks the name of a stored calendar, which may begin with its tenant."""
+    if isinstance(name, str) and (tenant := tenant_of(name)):
+        check_name(tenant, "a calendar's tenant")
+        check_text(name, "a calendar's name with its tenant", 100)
+        name = name.removeprefix(f"{tenant}/")
+    check_own_name(name)
 
 
 def check_own_name(name: object) -> None:
-    """Checks the name of a calendar that is to be stored."""
+    """Checks the name of a stored calendar, without its tenant."""
     if not isinstance(name, str) or not re.fullmatch(r"\w[\w.-]{0,99}", name):
         raise UsageError(
             f"a calendar's name is {quoted(name)}: give up to 100 letters, digits, dots, hyphens and underscores"

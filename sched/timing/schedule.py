@@ -151,8 +151,9 @@ class Schedule:
         return self.cron is None and self.start is None and (self.every is None or self.by_dates)
 
     def using(self, calendar: Calendar) -> Schedule:
-        """Returns the schedule bound to its stored calendar."""
+        """Returns the schedule bound to its stored calendar, and with that calendar's full name."""
         bound = copy(self)  # `replace` would check all fields again
+        object.__setattr__(bound, "calendar", calendar.name)
         object.__setattr__(bound, "days", calendar)
         return bound
 

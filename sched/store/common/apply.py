@@ -139,7 +139,7 @@ class _Apply:
 
         `row` is the stored schedule with that name.
         """
-        job = job._replace(when=(yield from bound(self.store, schedule_of(job))))
+        job = job._replace(when=(yield from bound(self.store, schedule_of(job), job.tenant)))
         if row is None or owner(row["policy"]) != self.app:
             return (yield from self._without_row(job, row))
         job = with_stored_ticks(job, row)

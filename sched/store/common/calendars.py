@@ -1,21 +1,20 @@
 """Stored calendars. Every store uses these transactions.
 
-A schedule stores only the name of its calendar. So it can compute ticks only after `bound` has added the calendar's
+A schedule stores only the full name of its calendar. So it can compute ticks only after `bound` has added the calendar's
 definition. Codes such as "US" need no store.
 """
 # ruff: noqa: S608 - only the prefix of the tables is formatted into the SQL
 
 import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from itertools import batched
-from operator import itemgetter
 from typing import Any
 
 from rota.sched.base.errors import Conflict, NotFound, UsageError
 from rota.sched.store.transaction import Queries, transaction
-from rota.sched.timing.calendars import Calendar, check_own_name, unknown
+from rota.sched.timing.calendars import Calendar, check_full_name, meanings, tenant_of, unknown
 from rota.sched.timing.schedule import Schedule, When
 lazy from rota.sched.model.declared_schedules import stored_schedule
 lazy from rota.sched.model.job import NewJob
@@ -55,47 +54,48 @@ def read_calendars(store: Store, names: Iterable[str | None]) -> Queries[dict[st
     return _by_name((yield from _rows(store, sorted({name for name in names if name}))))
 
 
-def bound(store: Store, schedule: Schedule) -> Queries[Schedule]:
-    """Binds a schedule to its stored calendar, to read its ticks. Raises UsageError if there is no such calendar."""
+def bound(store: Store, schedule: Schedule, tenant: str | None) -> Queries[Schedule]:
+    """Binds a schedule of this tenant to its stored calendar, to read its ticks. Raises UsageError if there is no such calendar."""
     if (name := schedule.own_calendar) is None:
         return schedule
-    return schedule.using(_found(name, (yield from _rows(store, [name]))))
+    return schedule.using(_found(name, tenant, dict((yield from _rows(store, meanings(name, tenant))))))
 
 
-def bound_and_locked(store: Store, schedule: Schedule) -> Queries[Schedule]:
+def bound_and_locked(store: Store, schedule: Schedule, tenant: str | None) -> Queries[Schedule]:
     """Like `bound`, for a schedule that is about to be stored. Nobody can delete the calendar until the transaction ends."""
     if (name := schedule.own_calendar) is None:
         return schedule
-    return schedule.using((yield from locked_calendar(store, name)))
+    return schedule.using((yield from locked_calendar(store, name, tenant)))
 
 
-def locked_calendar(store: Store, name: str) -> Queries[Calendar]:
+def locked_calendar(store: Store, name: str, tenant: str | None) -> Queries[Calendar]:
     """Reads a calendar, and keeps others from deleting it until the transaction ends. Raises UsageError if there is none."""
-    return _found(name, (yield from store.lock_calendars([name])))
+    return _found(name, tenant, dict((yield from store.lock_calendars(meanings(name, tenant)))))
 
 
-def _found(name: str, rows: Sequence[Any]) -> Calendar:
-    """The error suggests no stored calendar, because a tenant or an AMQP sender may read it, and names can be those of customers."""
-    if not rows:
-        raise unknown(name)
-    return parsed_calendar(*rows[0])
+def _found(name: str, tenant: str | None, definitions: Mapping[str, str]) -> Calendar:
+    """The error suggests no stored calendar, because a tenant or an AMQP sender may read it."""
+    for each in meanings(name, tenant):
+        if each in definitions:
+            return parsed_calendar(each, definitions[each])
+    raise unknown(name)
 
 
 def with_calendars(store: Store, jobs: Sequence[NewJob]) -> Queries[Sequence[NewJob]]:
-    """Binds the schedules of new jobs, as `bound_and_locked` does. It reads each calendar once."""
-    named = [
-        (job.when.own_calendar, job.when) for job in jobs if isinstance(job.when, Schedule) and job.when.own_calendar
-    ]
+    """Binds the schedules of new jobs, as `bound_and_locked` does. It reads all their calendars at once."""
+    named = {
+        (job.when, job.tenant): name
+        for job in jobs
+        if isinstance(job.when, Schedule) and (name := job.when.own_calendar)
+    }
     if not named:
         return jobs
-    rows: dict[str, list[Any]] = {}
-    ready: dict[When, When] = {}
-    for name, schedule in sorted(named, key=itemgetter(0)):
-        if name not in rows:
-            rows[name] = yield from store.lock_calendars([name])
-        if schedule not in ready:
-            ready[schedule] = schedule.using(_found(name, rows[name]))
-    return [job._replace(when=ready.get(job.when, job.when)) for job in jobs]
+    names = {each for (_, tenant), name in named.items() for each in meanings(name, tenant)}
+    definitions = dict((yield from store.lock_calendars(sorted(names))))
+    ready: dict[tuple[When, str | None], When] = {
+        (when, tenant): when.using(_found(name, tenant, definitions)) for (when, tenant), name in named.items()
+    }
+    return [job._replace(when=ready.get((job.when, job.tenant), job.when)) for job in jobs]
 
 
 def stored_bound(store: Store, value: Any) -> Queries[Schedule | None]:
@@ -111,25 +111,45 @@ def stored_bound(store: Store, value: Any) -> Queries[Schedule | None]:
     return None if calendar is None else schedule.using(calendar)
 
 
+def belongs_to(tenant: str) -> str:
+    """The condition for the calendars of a tenant, whose name is the parameter `values`."""
+    return f"substr(name, 1, {len(tenant)}) = :values and substr(name, {len(tenant) + 1}, 1) = '/'"
+
+
+def _listed(store: Store, columns: str) -> Queries[list[Any]]:
+    """Reads all calendars, or for a tenant's store those of its tenant."""
+    sql = f"select {columns} from {store.prefix}calendar"
+    if store.tenant is None:
+        return (yield store.query(sql))
+    return (yield store.query(f"{sql} where {belongs_to(store.tenant)}", values=store.tenant))
+
+
 @transaction(reads=True)
 def all_calendars(store: Store) -> Queries[list[Calendar]]:
-    rows = yield store.query(f"select name, definition from {store.prefix}calendar")
+    rows = yield from _listed(store, "name, definition")
     return [parsed_calendar(name, definition) for name, definition in sorted(map(tuple, rows))]
 
 
 @transaction(reads=True)
 def one_calendar(store: Store, name: str) -> Queries[Calendar]:
-    if rows := (yield from _rows(store, [name])):
-        return parsed_calendar(*rows[0])
-    stored = yield store.query(f"select name from {store.prefix}calendar")
-    raise NotFound(str(unknown(name, [each for (each,) in stored])))
+    tenant = store.tenant or tenant_of(name)
+    if definitions := dict((yield from _rows(store, meanings(name, tenant)))):
+        return _found(name, tenant, definitions)
+    raise NotFound(str(unknown(name, [each for (each,) in (yield from _listed(store, "name"))])))
 
 
 def write_calendar(store: Store, calendar: Calendar) -> Queries[bool]:
-    """Stores a calendar, and returns whether that has changed anything. `recompute_cursors.py` then moves its ticks."""
-    check_own_name(calendar.name)
-    if (yield from read_calendars(store, [calendar.name])).get(calendar.name) == calendar:
+    """Stores a calendar, and returns whether that has changed anything. `recompute_cursors.py` then moves its ticks.
+
+    A tenant's new calendar cannot take the name of a shared one, because the tenant's stored schedules would keep the latter.
+    """
+    check_full_name(calendar.name)
+    shared = calendar.name.rpartition("/")[2]
+    stored = yield from read_calendars(store, [calendar.name, shared])
+    if stored.get(calendar.name) == calendar:
         return False
+    if calendar.name not in stored and shared in stored:
+        raise Conflict(f"all tenants share a calendar {shared!r}: give the tenant's own calendar another name")
     yield from store.write_calendar(calendar.name, json.dumps(calendar.to_json()))
     return True
 

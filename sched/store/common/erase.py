@@ -14,6 +14,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.model.edits import Cancel
 from rota.sched.model.erase_report import ERASED, Erased, without_rotation, without_rules
 from rota.sched.model.needs import OpenEdge
+from rota.sched.store.common.calendars import belongs_to
 from rota.sched.store.common.children import rows_of
 from rota.sched.store.common.limits.renew_gates import store_limits
 from rota.sched.store.common.needs.waiters import settle
@@ -76,7 +77,8 @@ class Erasure:
         for table in self._ended:
             ended += yield from self._count(table.name, self._has_ended)
         for each in self.labelled():
-            other += yield from self._count(each.table.name)
+            ((count,),) = yield from self._of_tenant(f"select count(*) from {each.table.name} where {each.condition}")
+            other += count
         return Erased(jobs, live, running, dead, max(ended, 0), other)
 
     @transaction(use_indexes=True, reads=True)
@@ -197,8 +199,10 @@ class Erasure:
 
     def labelled(self) -> list[Selection]:
         """The rows that have the tenant's name, besides jobs, runs and rights."""
+        tables = (each for each in self._others().values() if "tenant" in each.columns)
         return [
-            Selection(each, _OF_TENANT, self._tenant) for each in self._others().values() if "tenant" in each.columns
+            *(Selection(table, _OF_TENANT, self._tenant) for table in tables),
+            Selection(self._tables["calendar"], belongs_to(self._tenant), self._tenant),
         ]
 
     @transaction(use_indexes=True, reads=True)

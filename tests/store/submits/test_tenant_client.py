@@ -61,8 +61,7 @@ BY_TARGET = {
 """Requests that name a job. The first word is the method."""
 WHOLE_STORE = {"apply", "handler_figures", "history_days", "pause_queue", "resume_queue", "run", "status"}
 WHOLE_STORE |= {"limits", "pause_limit", "resume_limit", "set_limit", "unset_limit", "pause_all", "resume_all"}
-WHOLE_STORE |= {"calendar", "calendars", "delete_calendar", "set_calendar"}
-WITH_OWN_TEST = {"close", "erase", "for_tenant"}
+WITH_OWN_TEST = {"close", "erase", "for_tenant", "calendar", "calendars", "delete_calendar", "set_calendar"}
 NO_REQUESTS = {"brief", "open"}
 
 

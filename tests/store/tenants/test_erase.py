@@ -41,7 +41,7 @@ on_two = on(POSTGRES, "sqlite")
 
 WITHOUT_DATA_OF_TENANTS = {
     *("store", "migration", "number", "duty", "member", "regating", "notice", "queue", "handler", "served"),
-    *("broker_in_use", "broker_queue", "broker_consumer", "calendar"),
+    *("broker_in_use", "broker_queue", "broker_consumer"),
 }
 OUT_OF_REACH = {"mailbox_lease", "mailbox_binding", "mailbox_message"}
 """They have the events and replies of Celery, which expire."""
@@ -111,6 +111,7 @@ def fill(shop, do, tenant, data):
     assert client.get(flow).state == "sleeping"
     client.signal(flow, "other", data)
     client.pause(flow, reason=data)
+    client.for_tenant(tenant).set_calendar("office", closed={"2030-12-24": data})
     client.pause(submit("succeed", after("9d")), reason=data)
     client.trigger(submit("succeed", every("9d"), name=f"often-{data}", expect="30d", on_conflict="replace"))
     client.cancel(submit("succeed", every("9d"), name=f"over-{data}", on_conflict="replace"))

@@ -48,6 +48,7 @@ from rota.sched.store.common.calls_by_name import announced, handler_of
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
 from rota.sched.store.common.watches import watch_again, watch_runs
+from rota.sched.timing.calendars import meanings
 from rota.sched.timing.due_ticks import Advance
 from rota.sched.timing.edit import Amended, Switch, TimingState, amend
 from rota.sched.timing.recompute import corrected, zone_mark
@@ -288,10 +289,10 @@ class LockedJob:
 
     def _with_calendar(self, new: Schedule) -> Queries[Schedule]:
         """Binds the new schedule. If it keeps its calendar, it gets the very definition that the old one has."""
-        old = self.old.when
-        if isinstance(old, Schedule) and old.days is not None and old.own_calendar == new.calendar is not None:
+        old, names = self.old.when, meanings(new.own_calendar, self.old.tenant) if new.own_calendar else ()
+        if isinstance(old, Schedule) and old.days is not None and old.calendar in names:
             return new.using(old.days)
-        return (yield from bound_and_locked(self.store, new))
+        return (yield from bound_and_locked(self.store, new, self.old.tenant))
 
     def _store(self, change: Update, new: Definition, version: int, plan: Amended) -> Queries[str | None]:
         """Carries out the plan of an update. Returns the extra run, if it adds one."""

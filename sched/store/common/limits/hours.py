@@ -9,6 +9,7 @@ lazy from rota.sched.model.limits import StoredLimit
 lazy from rota.sched.store.common.calendars import locked_calendar, read_calendars
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.transaction import Queries
+lazy from rota.sched.timing.calendars import tenant_of
 
 
 def with_hours(store: Store, limits: Mapping[str, StoredLimit]) -> Queries[dict[str, StoredLimit]]:
@@ -22,5 +23,5 @@ def check_hours(store: Store, limit: StoredLimit, now: datetime) -> Queries[None
     """Checks the hours that a user sets. Nobody can delete their calendars until the transaction ends."""
     calendars = {}
     for name in sorted(calendars_of(limit)):
-        calendars[name] = yield from locked_calendar(store, name)
+        calendars[name] = yield from locked_calendar(store, name, tenant_of(name))
     check_that_it_opens(replace(limit, calendars=calendars), now)
