@@ -276,7 +276,7 @@ ACTIONS: dict[str, Action] = {
     "approve": Action(
         "approve",
         "Approve",
-        "The tool runs once all calls of the same turn have an answer. A decision is final.",
+        "The tool runs once all calls of the same model response have an answer. A decision is final.",
         (),
         arguments=["approval"],
     ),

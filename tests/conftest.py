@@ -38,7 +38,7 @@ from servers.rabbitmq import RabbitMQForTests
 from servers.rabbitmq4 import RabbitMQ4
 from servers.services import Urls
 
-from tests import schedule, trust
+from tests import roles, schedule
 from tests.quick_sqlite import _quick_sqlite  # noqa: F401 - a fixture
 from tests.sql_servers import database_on, one_default_tls_context
 from tests.time_report import TimeReport
@@ -209,14 +209,14 @@ def create_roles(url: str, shared: str | None = None) -> None:
     with psycopg.connect(shared or url) as connection:
         # The roles belong to the server, and all test processes start at the same time.
         connection.execute("select pg_advisory_xact_lock(1919251554)")
-        for kind in trust.ROLES:
-            name = trust.role(kind)
+        for kind in roles.ROLES:
+            name = roles.role(kind)
             if not connection.execute("select 1 from pg_roles where rolname = %s", [name]).fetchone():
                 connection.execute(f"create role {name} login password '{quick_verifier(name)}'")
-        connection.execute(trust.grants("owner", urlsplit(url).path[1:]))
+        connection.execute(roles.grants("owner", urlsplit(url).path[1:]))
     with psycopg.connect(url) as connection:
         # Tests create the tables of handlers.
-        users = f"{trust.role('owner')}, {trust.role('worker')}"
+        users = f"{roles.role('owner')}, {roles.role('worker')}"
         connection.execute(f"alter default privileges in schema public grant all on tables to {users}")
         connection.execute(f"alter default privileges in schema public grant all on sequences to {users}")
 
@@ -226,7 +226,7 @@ def migrate_with_roles(url: str, shared: str | None = None) -> None:
     from rota.sched.store import open_store  # noqa: PLC0415 - tests that need no store can run without it
 
     create_roles(url, shared)
-    owner = trust.as_role("owner", url)
+    owner = roles.as_role("owner", url)
     with contextlib.closing(open_store(owner)) as store:
         store.migrate()
     grant_rights(url)
@@ -238,7 +238,7 @@ _EXISTS = "select to_regclass(%s)"
 
 def grant_rights(url: str) -> None:
     """Runs the documented grants that follow each migration."""
-    with psycopg.connect(trust.as_role("owner", url)) as connection:
+    with psycopg.connect(roles.as_role("owner", url)) as connection:
 
         def existing(listed: re.Match[str]) -> str:
             names = listed[0].split(", ")
@@ -246,7 +246,7 @@ def grant_rights(url: str) -> None:
             return ", ".join(name for name in names if connection.execute(_EXISTS, [name]).fetchone()[0])
 
         for kind in ("worker", "client", "reader"):
-            for line in trust.grants(kind).splitlines():
+            for line in roles.grants(kind).splitlines():
                 if " on  " not in (known := re.sub(r"(?<= on )rota\.\w+(, rota\.\w+)*", existing, line)):
                     connection.execute(known)
 
@@ -389,7 +389,7 @@ def make_user(management: Management, broker_url: str) -> Iterator[Callable[...,
 
     def make(name: str) -> str:
         names.append(f"{name}-{secrets.token_hex(4)}")
-        rights = trust.permissions("service `shop` with answer queues", shop=names[-1])
+        rights = roles.permissions("service `shop` with answer queues", shop=names[-1])
         return management.create_user(names[-1], vhost, **rights)
 
     yield make

@@ -1,4 +1,4 @@
-"""The releases of Rota whose commits CHANGELOG.md names. The newest one is the previous release."""
+"""The releases of Rota whose commits CHANGELOG.md names."""
 
 import re
 import shutil
@@ -14,11 +14,6 @@ def commits() -> dict[str, str]:
     """The commit of each release by its version, newest first."""
     changelog = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
     return dict(re.findall(r"^## (\S+) .*\n+Commit `(\w+)`", changelog, re.MULTILINE))
-
-
-def newest() -> str:
-    """The version of the previous release."""
-    return next(iter(commits()))
 
 
 def unpack(folder: Path, version: str) -> None:

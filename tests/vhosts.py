@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 import pika
 
-from tests import trust
+from tests import roles
 from tests.waiting import BOUND
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ class Vhosts:
         name = self._spare.pop() if declared and self._spare else self._create(declared=declared)
         user = f"rota_test_{secrets.token_hex(6)}"
         try:
-            yield self._management.create_user(user, name, **trust.permissions("schedulers, workers"))
+            yield self._management.create_user(user, name, **roles.permissions("schedulers, workers"))
         finally:
             self._management.delete_user(user)
             self._used.append(Used(name, time.monotonic(), declared and self._purge_ladder(name) is not None))

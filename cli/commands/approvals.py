@@ -49,7 +49,7 @@ def approvals(client: Client, limit: int | None, **which: Any) -> None:
 def approve(job: Job, approval: Id, client: Client) -> None:
     """Approve one call of a tool.
 
-    The tool runs once all calls of the same turn have an answer. A decision is final, and it is safe to repeat it.
+    The tool runs once all calls of the same model response have an answer. A decision is final, and it is safe to repeat it.
     """
     _report(client, job, client.approve(job, approval))
 

@@ -30,8 +30,9 @@ def erase(
 ) -> None:
     """Delete all that the store has of a tenant.
 
-    This cancels the tenant's jobs, waits for its running attempts, and deletes its history, dead runs, job keys, limits and rights.
-    No on_cancel or on_dead runs. You cannot undo an erase. If it is interrupted, the tenant stays paused until you repeat it.
+    This cancels the tenant's jobs, waits for its running attempts, and deletes its history, dead runs, job keys, calendars, limits
+    and rights. No on_cancel or on_dead runs. You cannot undo an erase. If it is interrupted, the tenant stays paused until you
+    repeat it.
     """
     found = client.erase(tenant=tenant, timeout=timeout, dry_run=True)
     if not (dry_run or found.nothing):

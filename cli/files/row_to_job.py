@@ -82,7 +82,7 @@ class RowJobs:
         return [*arguments, *OPTIONS, *(f"args.{name}" for name in arguments), *(f"job.{name}" for name in OPTIONS)]
 
     def job(self, row: Mapping[str, Any]) -> tuple[NewJob, object]:
-        """Returns the job of a row, and its content: the values from which its idempotency key is derived.
+        """Returns the job of a row, and its content: the values from which its job key is derived.
 
         Raises UsageError, NotFound or Refused.
         """

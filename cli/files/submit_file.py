@@ -3,7 +3,7 @@
 The checked jobs wait in a temporary database on disk. So memory stays constant, the file can be a pipe, and a change of the
 file between the two steps does no harm.
 
-Each job has an idempotency key, so that a second try stores no job twice. A row without a key gets one from its
+Each job has a job key, so that a second try stores no job twice. A row without a key gets one from its
 content, and not from its position or its file, because people correct, sort, extend and convert a file before they send
 it again. Only the user knows whether such a row in a different file is the same job. So the row's request includes a
 hash of all rows, which makes it a conflict there.

@@ -27,6 +27,7 @@ from rota.sched.model.limits.held_runs import is_untouched
 from rota.sched.model.retry_and_policy import Policy
 from rota.sched.model.waits import waits_for
 from rota.sched.store.transaction import transaction
+from rota.sched.timing.calendars import meanings
 from rota.sched.timing.schedule import Schedule
 lazy from rota.cli.web.connections import Desk, Query
 lazy from rota.sched.model.names import HandlerRow
@@ -115,7 +116,8 @@ async def edit_form(desk: Desk, query: Query) -> Form:
         values |= _of_schedule(row["schedule"])
     elif waits_for(row) != "jobs":
         values["at"] = row["scheduled_for"]
-    calendars = [each.name for each in await client.calendars()] if recurs else []
+    stored = await client.calendars() if recurs else []
+    calendars = [each.name for each in stored if meanings(each.name, row["tenant"])]
     action = with_values(ACTIONS["update"], values, queue=handler.queues if handler else (), calendar=calendars)
     *inputs, reason = _kind_first(action.inputs)
     (named,) = await described(client, [row])

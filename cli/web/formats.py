@@ -149,7 +149,7 @@ def kind(row: Row) -> str:
 
 
 def label(row: Row) -> str:
-    """The name or idempotency key of a job or run, or else its short id.
+    """The name or job key of a job or run, or else its short id.
 
     A hosted task is labelled with its task id, which stays in its arguments after the key has expired.
     """

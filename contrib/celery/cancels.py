@@ -87,7 +87,7 @@ def _report_if_revoked(view: JobView, done: Cancelled) -> None:
 def is_revoked(task_id: str) -> bool:
     """Whether the task was revoked while it had no job.
 
-    Such a revoke stores a job for the handler REVOKED, with the task's id as its idempotency key.
+    Such a revoke stores a job for the handler REVOKED, with the task's id as its job key.
     """
     return any(row["handler"] == REVOKED for row in sending.rows_of(task_id))
 

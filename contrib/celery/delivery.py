@@ -38,7 +38,7 @@ def message_of(task: Any, attempt: Attempt, *, started: bool, **around: Any) -> 
         headers["timelimit"] = [attempt.policy.timeout, (headers["timelimit"] or [None, None])[1]]
     _adjust_times(headers, message, attempt)
     if "id" not in message.headers and run.attempt > 1 and cancels.is_revoked(headers["id"]):
-        # A revoke finds jobs by their idempotency key, which is the task id. A schedule's run has no such key, so the
+        # A revoke finds jobs by their job key, which is the task id. A schedule's run has no such key, so the
         # revoke could not cancel it.
         state.revoked.add(headers["id"])
     accepted = serialization.prepare_accept_content(conf.accept_content)

@@ -504,8 +504,8 @@ class App:
 
             app.calendar("factory", base="DE-BY", closed=["2030-08-01/2030-08-14"], open=["2030-12-14"])
 
-        Any schedule can use it, also a submitted one. So it stays in the store if you remove it from the code. The arguments are
-        those of `Calendar`.
+        Any schedule can use it, also a submitted one. So it stays in the store if you remove it from the code. It belongs to no
+        tenant. The arguments are those of `Calendar`.
 
         Raises:
             UsageError: the app already has a calendar of this name, or an argument is invalid.

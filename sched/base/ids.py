@@ -1,6 +1,6 @@
 """Job ids, partitions, and the names of runs. Pure.
 
-Clients generate job ids, so a client can safely repeat a submit even if it has no idempotency key. An id is a UUIDv7.
+Clients generate job ids, so a client can safely repeat a submit even if it has no job key. An id is a UUIDv7.
 Its last byte determines the job's partition, the unit by which schedulers divide the jobs among themselves. A run is
 named after its job and its tick, the time for which it is scheduled: `JOB@SCHEDULED_FOR`.
 """
@@ -110,7 +110,7 @@ def id_range(text: str) -> IdRange | None:
 def split_run(text: str) -> tuple[str, str | None]:
     """Splits `JOB@T` into the job and its tick in canonical form. The tick is None if `text` names only a job.
 
-    JOB may be an idempotency key, which can itself contain `@`. So T counts as a tick only if it begins with a date, or
+    JOB may be a job key, which can itself contain `@`. So T counts as a tick only if it begins with a date, or
     if JOB is a job id. In these cases, raises UsageError if T is not a valid time.
     """
     check_target(text)
@@ -121,7 +121,7 @@ def split_run(text: str) -> tuple[str, str | None]:
 
 
 def key_or_run(text: str) -> bool:
-    """Whether `text` could be either an idempotency key or a run, so that the caller has to look it up in the store.
+    """Whether `text` could be either a job key or a run, so that the caller has to look it up in the store.
 
     An example is `report@2026-12-01`. After a job id, `@` always marks a run.
     """

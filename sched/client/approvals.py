@@ -129,7 +129,7 @@ def _find(waits: Sequence[ApprovalWait], approval: str, target: str) -> tuple[Ap
         if call.id == approval:
             return wait, call
     twins = any(call.call_id == approval for _, call in calls)
-    hint = "that is the model's id of a call, which can come again in a later turn. " if twins else ""
+    hint = "that is the model's id of a call, which can come again in a later response. " if twins else ""
     raise NotFound(
         f"job {target} has no approval {approval!r}: {hint}`rota approvals` lists the open ones with their ids"
     )

@@ -50,6 +50,11 @@ def erasing(  # noqa: PLR0913 - the fields of the request
             f"app {app} declares schedule {name} for tenant {tenant}, so its workers would store it again: "
             "remove it from the code, deploy that, and then erase the tenant"
         )
+    for limit, calendar in (yield erasure.lent_calendars()):
+        raise Refused(
+            f"the hours of limit {limit} use calendar {calendar}, so the erase would close that limit: "
+            "give them another calendar, and then erase the tenant"
+        )
     rights = [right for right in (yield store.access()) if right.tenant == tenant]
     found: Erased = yield erasure.census()
     if not dry_run:

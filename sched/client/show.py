@@ -148,7 +148,7 @@ def _is_tick(schedule: Schedule, tick: str, anchor: str) -> bool:
     return next_tick(schedule, at - timedelta.resolution, datetime.fromisoformat(anchor)) == at
 
 
-# Parsing a target, which can be a job, a run (`JOB@TIME`), or an idempotency key that looks like a run.
+# Parsing a target, which can be a job, a run (`JOB@TIME`), or a job key that looks like a run.
 
 
 def naming(store: Store, target: str) -> Plan[tuple[str, str | None]]:

@@ -487,7 +487,7 @@ class WriteMethods(Base):
     def approve(
         self, target: str | JobRef, approval: str, *, by: str | None = None, connection: object | None = None
     ) -> Plan[Decided]:
-        """Approves one call of an agent's tool. The tool runs once all calls of the same turn have an answer.
+        """Approves one call of an agent's tool. The tool runs once all calls of the same model response have an answer.
 
         A decision is final, and it is safe to repeat it.
 

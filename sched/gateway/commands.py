@@ -1,6 +1,6 @@
 """Parses the commands that services publish to the exchange `rota.submit`. It does no I/O.
 
-In a submit, `needs` lists the members of the new job. `on_conflict` says what happens if the idempotency key belongs to
+In a submit, `needs` lists the members of the new job. `on_conflict` says what happens if the job key belongs to
 another job: `refuse` the submit, `keep` that job, or `replace` it.
 """
 
@@ -64,7 +64,7 @@ REDRIVE_LIMIT = 1000
 class SubmitCommand(NamedTuple):
     """A parsed `job.submit` command.
 
-    scope: separates the idempotency keys of different senders.
+    scope: separates the job keys of different senders.
     user: the sender's RabbitMQ user, or "" if the message names none.
     job_id: an id derived from the message, because a key in the body cannot distinguish a redelivery from a new submit.
         Without on_conflict, only its end is derived (`ORIGIN`), because the same message may be new again once its key has expired.

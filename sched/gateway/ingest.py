@@ -4,7 +4,7 @@ One scheduler at a time takes the commands, in the order of their queue. The oth
 
 Successive submits are stored with one statement, but a job with `needs` has a transaction of its own. A message is
 acknowledged only after the store's commit. If a submit, signal, update, redrive or trigger is delivered again, its
-idempotency key prevents a second effect.
+job key prevents a second effect.
 
 A submit locks its order key until it commits, because the jobs of that key run in the order of their submits. So a
 command may have to wait for a user's open transaction that has submitted a job with that key.

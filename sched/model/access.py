@@ -15,7 +15,7 @@ class Sender(NamedTuple):
 
     Requests from Python and the command line have None instead of a sender. They need no rights.
 
-    scope: the scope of the sender's idempotency keys.
+    scope: the scope of the sender's job keys.
     """
 
     user: str

@@ -1,6 +1,6 @@
 """Approvals: the tool calls for which a wait collects answers (docs/guides/approvals.md). Pure.
 
-An agent waits for all calls of one turn in one wait, which is named after its signal. That wait keeps a `Request` in its
+An agent waits for all calls of one model response in one wait, which is named after its signal. That wait keeps a `Request` in its
 `checkpoint`. It takes every signal of its name, and ends only once each call has an answer, or at its timeout. Its result then
 has all answers, as if one signal had brought them. So a resume meets the same single wait, however many signals have come.
 
@@ -52,7 +52,7 @@ class Decided(NamedTuple):
     id, job_id, tool, args: as in `Approval`.
     by: the name of the first who has made this decision. None if a signal without that name has brought it.
     duplicate: the call already had this decision.
-    left: the other calls of the same turn that have no answer yet. The agent goes on once none is left.
+    left: the other calls of the same model response that have no answer yet. The agent goes on once none is left.
     """
 
     id: str

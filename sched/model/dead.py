@@ -138,7 +138,7 @@ class DeadRow(NamedTuple):
 
 
 FormerKeys = dict[str, tuple[object, str | None]]
-"""For each dead job that has lost its idempotency key to `on_conflict="keep"`, that key and the job that has it now."""
+"""For each dead job that has lost its job key to `on_conflict="keep"`, that key and the job that has it now."""
 
 
 @dataclass(slots=True)

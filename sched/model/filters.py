@@ -50,7 +50,7 @@ class Selection:
     """Selects the jobs or runs that match every given field.
 
     handler: a short name, a full one (APP.HANDLER), or the name of another framework's task.
-    job: an id, a name or an idempotency key.
+    job: an id, a name or a job key.
     args: the values of arguments by name. They are compared as text, so "7" finds the number 7, too.
     search: a part of the job's name, handler or tenant, or of a value in its arguments (`sched/model/text_search.py`).
     error: text within the reason or the errors of a run. Case does not matter.

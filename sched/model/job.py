@@ -15,9 +15,9 @@ lazy from rota.sched.model.steps import NewSignal
 lazy from rota.sched.model.waits import WaitsFor
 
 KEY_SECONDS = 7 * 86_400
-"""The shortest lifetime of an idempotency key, in seconds. After it, the key holds while its job is scheduled, live or dead."""
+"""The shortest lifetime of a job key, in seconds. After it, the key holds while its job is scheduled, live or dead."""
 KEY_RECHECK_SECONDS = 86_400
-"""Housekeeping deletes an idempotency key this many seconds after it has expired, unless its job is still live or dead.
+"""Housekeeping deletes a job key this many seconds after it has expired, unless its job is still live or dead.
 
 In that case, housekeeping sets the key's expiry to the present, and so checks it again a day later.
 """

@@ -38,7 +38,7 @@ class Edge(NamedTuple):
 
     place: the position of the member in `needs`.
     regardless: the waiter runs even if the member does not succeed.
-    own: the member was submitted together with the waiter, and has no idempotency key. So it exists only for the
+    own: the member was submitted together with the waiter, and has no job key. So it exists only for the
         waiter's batch, and a cancel of that batch treats it as a part of it.
     leaf: the member is known to have no members of its own, so a count of nested members need not look for any. Only a
         submit sets this.

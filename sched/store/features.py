@@ -56,13 +56,13 @@ class Features(Protocol):
         begun: the `begun_at` of each run by its tick. A run that has begun again since stays as it is.
         """
 
-    # Finds idempotency keys and tenants for the console's lists.
+    # Finds job keys and tenants for the console's lists.
 
     def tenants(self, kind: RowKind, most: int) -> Transaction[list[str]]:
         """Up to `most` distinct tenants that have rows of a kind, as suggestions for a filter."""
 
     def keys_of(self, ids: Sequence[str]) -> Queries[dict[str, str]]:
-        """The idempotency keys of these jobs by id, as far as a bounded search finds them."""
+        """The job keys of these jobs by id, as far as a bounded search finds them."""
 
     # Supports backfills (`sched/store/common/backfill.py`).
     #
@@ -158,7 +158,7 @@ class Features(Protocol):
         """The number of due jobs and of runs in a queue that wait for their start. Delays and retries that lie ahead do not count."""
 
     def used_keys(self: Any, keys: Sequence[str]) -> Transaction[list[str]]:
-        """Those of these idempotency keys that name a job, in the given order. It may also return keys that have expired."""
+        """Those of these job keys that name a job, in the given order. It may also return keys that have expired."""
 
     # Records when the user's code really starts.
     #
@@ -170,7 +170,7 @@ class Features(Protocol):
     def has_started(self, key: RunKey, attempt: int) -> Transaction[bool]:
         """Whether the latest start that was noted for a run is that of this attempt."""
 
-    # Locks idempotency keys in a fixed order.
+    # Locks job keys in a fixed order.
     #
     # Otherwise two large submits with the same keys in different orders can deadlock.
 
@@ -179,7 +179,7 @@ class Features(Protocol):
 
     # Lets a transaction fail instead of waiting for a lock.
     #
-    # A client can then commit concurrent submits together, and one locked idempotency key does not block them all.
+    # A client can then commit concurrent submits together, and one locked job key does not block them all.
 
     bounds_lock_waits: bool
     """False if `without_lock_waits` changes nothing. A client then commits each job that has a key separately."""

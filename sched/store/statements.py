@@ -115,7 +115,7 @@ class Statements(Protocol):
         """
 
     def jobs_with_key(self, key: str, scope: str = "", tenant: str | None = None) -> Queries[Mapping[str, str]]:
-        """Like `jobs_named`, for the jobs that have this idempotency key, or else for the ended schedules with this name.
+        """Like `jobs_named`, for the jobs that have this job key, or else for the ended schedules with this name.
 
         The keys that clients and the command line submit have the empty scope.
         """
@@ -647,7 +647,7 @@ class Statements(Protocol):
     def inherit(self, job_id: str, ticks: Sequence[str]) -> Queries[None]:
         """Copies the queue, arguments and policy of a locked job to these locked runs."""
 
-    # Remembers the idempotency keys that `on_conflict="keep"` has taken from dead jobs.
+    # Remembers the job keys that `on_conflict="keep"` has taken from dead jobs.
 
     def note_former(self, job: NewJob, former: str) -> Queries[None]:
         """If job `former` is dead, records that it has lost its key to the new `job`. The caller has locked the key.

@@ -142,7 +142,7 @@ class Event(NamedTuple):
 class Recipient(NamedTuple):
     """An AMQP sender who has submitted a job with `notify`.
 
-    reply_to, correlation_id, sender_key: the properties and the idempotency key of that submit.
+    reply_to, correlation_id, sender_key: the properties and the job key of that submit.
     notified: the time of the job's latest death whose notice the broker has confirmed.
     pause_s: the seconds until a scheduler checks the job, unless the job ends sooner.
     """

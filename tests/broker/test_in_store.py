@@ -19,7 +19,7 @@ from rota.sched.store import open_store
 from rota.sched.store.postgres.upkeep.clock_changes import follow_clock
 from rota.sched.store.values import ALWAYS_ON
 
-from tests import trust
+from tests import roles
 from tests.waiting import BOUND, until_async
 
 pytestmark = pytest.mark.tier("core")
@@ -283,7 +283,7 @@ async def test_both_connections_go_on_after_their_connections_were_ended(broker,
 
 
 async def test_a_connection_whose_work_fails_names_the_cause_and_recovers(store_url, db):
-    async with Pair(open_broker("store", store=trust.as_role("worker", store_url))) as pair:
+    async with Pair(open_broker("store", store=roles.as_role("worker", store_url))) as pair:
         db.execute("alter table rota.broker_message add constraint nothing check (false) not valid")
 
         async def reported():

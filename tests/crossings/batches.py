@@ -132,7 +132,7 @@ def add_member(world: World, dice: Dice) -> None:
     if any(each.order_key for each in world.model.above(run.job)):  # Rota refuses an order key here
         job.order_key = None
     world.say(f"{run} adds the member {job} {job.args}")
-    RunContext(attempt.attempt, world.place.pools, EndlessLease()).add_members([Submission(call, **job.order)])
+    RunContext(attempt.attempt, world.database.pools, EndlessLease()).add_members([Submission(call, **job.order)])
     new = attempt.attempt.writes.pending.jobs[-1]
     world.end(attempt, None if dice.chance(0.7) else ValueError())
     if run.state == "succeeded":

@@ -61,7 +61,7 @@ def _go_on(world: World, dice: Dice, attempt: Open) -> None:
     job.after_alert = run.job.after_alert
     world.say(f"{job} follows {run}")
     call = attempt.worker.app.handlers["poll"].call(**args)
-    RunContext(attempt.attempt, world.place.pools, EndlessLease()).follow(call, **job.order)
+    RunContext(attempt.attempt, world.database.pools, EndlessLease()).follow(call, **job.order)
     job.id = attempt.attempt.writes.pending.jobs[-1].id
     world.end(attempt, None)
     _note(world, job)

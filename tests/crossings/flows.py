@@ -247,7 +247,7 @@ def send(world: World, run: Run, name: str, key: str | None = None, how: str = "
         signal.value = earlier.value
     world.say(f"signal {name}={signal.value} for {run} with key {key} {how}")
     try:
-        with world.place.engine.connect() as connection:
+        with world.database.engine.connect() as connection:
             options = {"key": key and f"{key} {run.tick}".strip(), "connection": connection if "and" in how else None}
             sent = world.client.signal(target(run), name, signal.value, **options)
             if how == "and roll back":
@@ -349,7 +349,7 @@ class StepsTakeEffectOnce(Promise):
     def stepped(self) -> None:
         if not any(flow.steps for flow in self.model.flows.values()):
             return
-        with self.world.place.engine.connect() as connection:
+        with self.world.database.engine.connect() as connection:
             rows = sorted(connection.exec_driver_sql("select token from step_effect").scalars())
         expect(rows == self.model.tokens, f"the steps {self.model.tokens} have returned, but {rows} have written")
         if (asleep := sleepers(self.world)) != self._listed:

@@ -53,8 +53,8 @@ PROMISES = (
 
 def cross(url: str, seed: int) -> list[str]:
     """Runs a seed on an empty store, and returns what has happened. Raises a `Finding` with the steps that led to it."""
-    with seeded_store(url, seed) as place, closing(Client(place.store, "ann")) as client:
-        world, dice = World(place, client, consumers=seed >= SHOP), Dice(seed)
+    with seeded_store(url, seed) as database, closing(Client(database.store, "ann")) as client:
+        world, dice = World(database, client, consumers=seed >= SHOP), Dice(seed)
         world.promises = [promise(world) for promise in PROMISES]
         try:
             for first in (steps_of_nodes.start_scheduler, steps_of_nodes.start_worker, steps_of_programs.submit):
@@ -67,7 +67,7 @@ def cross(url: str, seed: int) -> list[str]:
             _clear_the_way(world, dice.apps)
             _run_the_rest(world)
         except Exception as error:
-            replay = f"make crossings SEED={seed} STORE={type(place).__name__.lower()} MINUTES=0"
+            replay = f"make crossings SEED={seed} STORE={type(database).__name__.lower()} MINUTES=0"
             raise Finding("\n".join([*world.log, f"{type(error).__name__}: {error}", replay])) from error
         return world.log
 

@@ -61,7 +61,7 @@ class WritesCommitWithTheirRun(Promise):
         if error is None:
             expect(end.kind == "succeeded", f"the writes of {run} have failed: {end.error}")
             self._owed.append((run.job.id, self._fences[run]))
-        with self.world.place.engine.connect() as connection:
+        with self.world.database.engine.connect() as connection:
             jobs = "rota.job" if connection.dialect.name == "postgresql" else "rota_job"
             rows = sorted(map(tuple, connection.exec_driver_sql("select job, fence from effect")))
             followers = connection.exec_driver_sql(f"select count(*) from {jobs} where queue = 'receipts'").scalar()

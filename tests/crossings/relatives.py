@@ -33,15 +33,15 @@ WRITE = "insert into step_effect values (:n)"
 
 def cross(url: str, seed: int) -> list[str]:
     """Runs a seed on an empty store, and returns what has happened. Raises a `Finding` with the steps that led to it."""
-    with seeded_store(url, seed) as place, closing(Client(place.store, "ann")) as client:
-        machine = Machine(place, client, dice := random.Random(seed))
+    with seeded_store(url, seed) as database, closing(Client(database.store, "ann")) as client:
+        machine = Machine(database, client, dice := random.Random(seed))
         weights = MEMBERS | {name: weight * dice.choice((0, 1, 1, 3)) for name, weight in USERS.items()}
         try:
             for name in dice.choices([*weights], [*weights.values()], k=STEPS):
                 machine.take(name)
             machine.finish()
         except Exception as error:
-            replay = f"make crossings SEED={seed} STORE={type(place).__name__.lower()} MINUTES=0"
+            replay = f"make crossings SEED={seed} STORE={type(database).__name__.lower()} MINUTES=0"
             raise Finding("\n".join([*machine.log, f"{type(error).__name__}: {error}", replay])) from error
         return machine.log
 
@@ -49,13 +49,13 @@ def cross(url: str, seed: int) -> list[str]:
 class Machine:
     """Each relative, signal and change has a number, which its handler writes."""
 
-    def __init__(self, place, client, dice):
-        self.place, self.client, self.dice, self.numbers, self.log = place, client, dice, count(1), []
+    def __init__(self, database, client, dice):
+        self.database, self.client, self.dice, self.numbers, self.log = database, client, dice, count(1), []
         app, retry = App("kin"), Retry(attempts=1)
         self.handlers = {
             name: app.handler(name=name, retry=retry)(getattr(self, name)) for name in ("relative", "chat", "index")
         }
-        self.scheduler, self.worker = SimulatedScheduler(client), SimulatedWorker(client, app, pools=place.pools)
+        self.scheduler, self.worker = SimulatedScheduler(client), SimulatedWorker(client, app, pools=database.pools)
         self.messages, self.begun, self.called = [], [], []
         self.roots, self.trees, self.jobs = {}, {}, {}
         """By number: the jobs of the first parents that are not cancelled, the children of each relative, and its job."""
@@ -66,9 +66,9 @@ class Machine:
         """By key: the latest change, and the deadline, due time and job of the changes that have not begun."""
 
     def take(self, name):
-        self.place.set_clock(self.place.now + timedelta(milliseconds=1))
+        self.database.set_clock(self.database.now + timedelta(milliseconds=1))
         if (what := getattr(self, name)()) is not None:
-            self.log.append(f"{self.place.now:%H:%M:%S.%f}  {name} {what}")
+            self.log.append(f"{self.database.now:%H:%M:%S.%f}  {name} {what}")
 
     def pop(self, things):
         return things.pop(self.dice.randrange(len(things)))
@@ -77,7 +77,7 @@ class Machine:
         return self.begun + [attempt for attempt, *_ in self.called]
 
     def effects(self):
-        with self.place.engine.begin() as connection:
+        with self.database.engine.begin() as connection:
             return Counter(connection.exec_driver_sql("select token from step_effect").scalars())
 
     # Handlers.
@@ -111,14 +111,16 @@ class Machine:
     # Members.
 
     def claim(self):
-        self.place.wake(self.scheduler)
+        self.database.wake(self.scheduler)
         found = []
         while more := self.scheduler.claim():
             found += more
         self.messages += sorted(found, key=lambda each: each.job_id)
         published, busy = {each.job_id for each in self.messages}, {args(each).get("key") for each in self.running()}
         for key, (_, due, job) in self.series.items():
-            expect(due > self.place.now or job in published or key in busy, f"{key} was due at {due}, and still waits")
+            expect(
+                due > self.database.now or job in published or key in busy, f"{key} was due at {due}, and still waits"
+            )
         return len(found) or None
 
     def begin(self):
@@ -139,7 +141,7 @@ class Machine:
             return None
         attempt = self.pop(self.begun)
         try:
-            outcome = copy_context().run(RunContext(attempt, self.place.pools, EndlessLease()).invoke), None
+            outcome = copy_context().run(RunContext(attempt, self.database.pools, EndlessLease()).invoke), None
         except (NoRetry, Suspend) as error:
             outcome = None, error
         self.called.append((attempt, *outcome))
@@ -154,7 +156,7 @@ class Machine:
         return f"{named(attempt)}: {end.kind} {end.reason or ''}"
 
     def wait(self):
-        self.place.set_clock(self.place.now + timedelta(seconds=(seconds := self.dice.choice((1, 4, 20, 45)))))
+        self.database.set_clock(self.database.now + timedelta(seconds=(seconds := self.dice.choice((1, 4, 20, 45)))))
         self.worker.beat()
         self.scheduler.sweep()
         if seconds == 45:
@@ -165,7 +167,7 @@ class Machine:
         lost, self.begun, self.called = self.running(), [], []
         self.worker.leave()
         self.scheduler.sweep()
-        self.worker = SimulatedWorker(self.client, self.worker.app, pools=self.place.pools)
+        self.worker = SimulatedWorker(self.client, self.worker.app, pools=self.database.pools)
         return [*map(named, lost)]
 
     # Parents.
@@ -244,7 +246,11 @@ class Machine:
     # Debouncing.
 
     def change(self):
-        key, delay, now = self.dice.choice(("index a", "index b")), self.dice.choice((0, 5, 50, 3600)), self.place.now
+        key, delay, now = (
+            self.dice.choice(("index a", "index b")),
+            self.dice.choice((0, 5, 50, 3600)),
+            self.database.now,
+        )
         self.latest[key] = n = next(self.numbers)
         call, deadline = self.handlers["index"].call(key, n), self.series.get(key, [now + MAX_DELAY])[0]
         job = self.client.submit(call, after(delay), key=key, on_conflict="replace", max_delay=MAX_DELAY).id
@@ -264,7 +270,7 @@ class Machine:
             if not (self.messages or self.running() or [*self.client.runs()] or [*self.client.jobs()]):
                 return
             if not self.messages:
-                self.place.set_clock(self.place.now + timedelta(seconds=31))
+                self.database.set_clock(self.database.now + timedelta(seconds=31))
                 self.worker.beat()
             for name, things in (("begin", self.messages), ("call", self.begun), ("end", self.called)):
                 while things:

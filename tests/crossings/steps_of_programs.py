@@ -95,7 +95,7 @@ def submit_under_key(world: World, dice: Dice, key: str, modes: tuple[str, ...])
     how = dice.choice(("by itself", "by itself", "and commit", "and roll back"))
     world.say(f"submit {job} {job.args} in {later} with key {job.key} and on_conflict={mode} {how}")
     try:
-        with world.place.engine.connect() as connection:
+        with world.database.engine.connect() as connection:
             options = {"key": job.key, "on_conflict": mode, "connection": None if how == "by itself" else connection}
             ref = world.client.submit(call, after(later), tenant=job.tenant, **options, **job.order)
             if how == "and roll back":

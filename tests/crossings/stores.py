@@ -79,12 +79,12 @@ def seeded_store(url: str, seed: int) -> Iterator[Sqlite | Postgres]:
         stack.enter_context(patch.object(ids, "time", SimpleNamespace(time_ns=lambda: next(milliseconds) * 10**6)))
         system = SimpleNamespace(urandom=random.Random(seed).randbytes, getpid=int)
         stack.enter_context(patch.multiple(ids, os=system, _COUNTER=itertools.count()))
-        place = (Sqlite if url.startswith("sqlite") else Postgres)(url, stack)
-        place.engine = place.store.engine("programs", 1)
-        stack.callback(place.engine.dispose)
-        place.pools = Pools(place.store, 1)
-        stack.callback(lambda: asyncio.run(place.pools.close()))
-        with place.engine.begin() as connection:
+        database = (Sqlite if url.startswith("sqlite") else Postgres)(url, stack)
+        database.engine = database.store.engine("programs", 1)
+        stack.callback(database.engine.dispose)
+        database.pools = Pools(database.store, 1)
+        stack.callback(lambda: asyncio.run(database.pools.close()))
+        with database.engine.begin() as connection:
             connection.exec_driver_sql("create table effect (job text, fence bigint)")
             connection.exec_driver_sql("create table step_effect (token bigint)")
-        yield place
+        yield database

@@ -104,7 +104,7 @@ class World:
     maintained: the time of the latest housekeeping.
     """
 
-    place: Sqlite | Postgres
+    database: Sqlite | Postgres
     client: Client
     consumers: bool
     model: Model = field(default_factory=Model)
@@ -131,10 +131,10 @@ class World:
 
     @property
     def now(self) -> datetime:
-        return self.place.now
+        return self.database.now
 
     def tick(self, span: timedelta = INSTANT) -> None:
-        self.place.set_clock(self.now + span)
+        self.database.set_clock(self.now + span)
         self.settled = False
 
     def wait(self, span: timedelta) -> None:
@@ -158,7 +158,7 @@ class World:
 
     def start_worker(self, app: App) -> SimulatedWorker:
         self._note_staff(app)
-        self.workers.append(SimulatedWorker(self.client, app, pools=self.place.pools))
+        self.workers.append(SimulatedWorker(self.client, app, pools=self.database.pools))
         self.model.apps.append(app)
         if self.consumers and self.scheduler is not None:
             self.scheduler.beat()
@@ -200,7 +200,7 @@ class World:
         """The scheduler publishes all that it can."""
         while self.scheduler is not None and not self.settled:
             self.tick()
-            self.place.wake(self.scheduler)
+            self.database.wake(self.scheduler)
             found = sorted(self.scheduler.claim(), key=lambda each: (each.job_id, each.scheduled_for))
             self.settled = not found
             for dispatch in found:
@@ -232,7 +232,7 @@ class World:
         self.say(f"  worker {worker.node} began {run}")
         self.tell("began", run, attempt)
         run.state = "running"
-        ctx = RunContext(attempt, self.place.pools, EndlessLease())
+        ctx = RunContext(attempt, self.database.pools, EndlessLease())
         self.attempts.append(Open(worker, attempt, message, ctx, script(worker.app), set()))
         try:
             with patch("rota.workers.execution.call_handler._check_return"):  # its script is yet to be played

@@ -35,8 +35,8 @@ sys.path.insert(0, str(ROOT / "compose" / "demo"))
 from amqp_doors import AmqpDoor, WorkDoor  # noqa: E402 - found by the line above, as are the others
 from client_door import ClientDoor  # noqa: E402
 from command_door import CommandDoor  # noqa: E402
+from deployment import Deployment, open_deployment  # noqa: E402
 from door import Door, Fault  # noqa: E402
-from place import Target, open_place  # noqa: E402
 from rows_door import RowsDoor  # noqa: E402
 from servers import signals  # noqa: E402
 from servers.errors import ServerError  # noqa: E402
@@ -71,37 +71,37 @@ def draw(doors: Sequence[Door], seed: int, count: int) -> Iterator[tuple[Door, s
 class Run:
     """One fuzz run."""
 
-    def __init__(self, place: Target, options: argparse.Namespace) -> None:
-        self.place = place
+    def __init__(self, deployment: Deployment, options: argparse.Namespace) -> None:
+        self.deployment = deployment
         self.options = options
         self.marker = f"marker-{secrets.token_hex(12)}"
-        self.secrets = [*place.passwords, self.marker]
+        self.secrets = [*deployment.passwords, self.marker]
         self.faults: Counter[str] = Counter()
         self.inputs: dict[str, Counter[str]] = {}
         self.refused = 0
 
     def go(self) -> dict[str, Any]:
         """Run the quiet and the hostile phase and return the figures."""
-        with closing(Wire(self.place.broker)) as valid, closing(Wire(self.place.broker)) as hostile:
+        with closing(Wire(self.deployment.broker)) as valid, closing(Wire(self.deployment.broker)) as hostile:
             commands = AmqpDoor(hostile, self.secrets)
             with (
-                closing(ClientDoor(self.place.store, self.secrets)) as client,
-                closing(RowsDoor(self.place.store)) as rows,
+                closing(ClientDoor(self.deployment.store, self.secrets)) as client,
+                closing(RowsDoor(self.deployment.store)) as rows,
             ):
                 doors: list[Door] = [
                     client,
-                    CommandDoor(self.place.store, self.place.broker, self.place.passwords),
-                    SettingsDoor(self.place.passwords),
+                    CommandDoor(self.deployment.store, self.deployment.broker, self.deployment.passwords),
+                    SettingsDoor(self.deployment.passwords),
                     commands,
                     WorkDoor(hostile, "rota.q.demo"),
                     WorkDoor(hostile, "rota.dead"),
                     rows,
                 ]
-                load = Load(self.place, valid, self.marker)
+                load = Load(self.deployment, valid, self.marker)
                 time.sleep(self.options.quiet / 2)  # the first jobs are late because the nodes are still connecting
                 load.phase = "quiet"
                 time.sleep(self.options.quiet)
-                before = self.place.resident()
+                before = self.deployment.resident()
                 load.phase = "hostile"
                 self._attack(doors)
                 load.stop()
@@ -128,8 +128,8 @@ class Run:
                 self._fault(door.name, target, kind, f"took {time.monotonic() - began:.0f} s")
             if time.monotonic() > end:
                 end = time.monotonic() + 1
-                self.place.purge_parked()
-                for pid in self.place.silent():
+                self.deployment.purge_parked()
+                for pid in self.deployment.silent():
                     self.faults[f"node {pid} has stopped its heartbeat"] += 1
             time.sleep(self.options.pause)
 
@@ -137,14 +137,14 @@ class Run:
         self.faults[f"{door}: {target} with {kind}: {fault}"] += 1
 
     def _figures(self, load: Load, before: dict[int, float]) -> dict[str, Any]:
-        after = self.place.resident()
+        after = self.deployment.resident()
         growth = {pid: round(after[pid] - size, 1) for pid, size in before.items() if pid in after}
         for pid in before:
             if pid not in after:
                 self.faults[f"node {pid} exited"] += 1
             elif growth[pid] > GROWTH:
                 self.faults[f"node {pid} grew by {growth[pid]} MB"] += 1
-        for log, line in self.place.log_lines():
+        for log, line in self.deployment.log_lines():
             if any(secret in line for secret in self.secrets):
                 self.faults[f"{log} shows a secret"] += 1
         effects = sum(load.measured(phase)[0] for phase in load.submitted)
@@ -170,8 +170,8 @@ def main() -> int:
     logs = Path(tempfile.mkdtemp(prefix="rota-fuzz-"))
     os.chdir(logs)  # commands may write files
     try:
-        with signals.raised(), open_place(logs) as place:
-            run = Run(place, options)
+        with signals.raised(), open_deployment(logs) as deployment:
+            run = Run(deployment, options)
             figures = run.go()
     except ServerError as error:
         print(error, file=sys.stderr)

@@ -10,7 +10,7 @@ import app as demo
 from rota import Client, after
 
 if TYPE_CHECKING:
-    from place import Target
+    from deployment import Deployment
     from wire import Wire
 
 PER_SECOND = 20
@@ -25,11 +25,11 @@ from demo_effect where key like %s
 class Load:
     """Submits jobs in a thread until `stop`. Their keys start with the current `phase`."""
 
-    def __init__(self, place: Target, wire: Wire, marker: str) -> None:
+    def __init__(self, deployment: Deployment, wire: Wire, marker: str) -> None:
         self.submitted = {"start": 0, "quiet": 0, "hostile": 0}
         self.phase = "start"
         self.faults: list[str] = []
-        self._place = place
+        self._deployment = deployment
         self._wire = wire
         self._marker = marker
         self._ending = threading.Event()
@@ -47,13 +47,13 @@ class Load:
 
     def measured(self, phase: str) -> tuple[int, float]:
         """Return the number of effects in a phase, and the 99th percentile of their lateness in seconds."""
-        row = self._place.database.execute(LATENESS, [f"{phase}-%"]).fetchone()
+        row = self._deployment.database.execute(LATENESS, [f"{phase}-%"]).fetchone()
         assert row is not None
         return row[0], row[1]
 
     def _run(self) -> None:
         try:
-            with Client.open(self._place.store) as client:
+            with Client.open(self._deployment.store) as client:
                 client.submit(demo.echo.call(self._marker), after("30d"), tenant="somebody", key="private")
                 while not self._ending.wait(2 / PER_SECOND):
                     phase = self.phase

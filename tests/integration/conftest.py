@@ -13,7 +13,7 @@ import psycopg
 import pytest
 from rota import Client
 
-from tests import forks, trust
+from tests import forks, roles
 from tests.conftest import BOUND
 from tests.forks import ROTA
 from tests.store.conftest import cluster  # noqa: F401 - a fixture
@@ -65,14 +65,14 @@ class Fleet:
         self._log_paths: dict[int, Path] = {}
         # The administrator is named like Rota's schema, and would create the tables of handlers there.
         self.db = psycopg.connect(store, autocommit=True, options="-c search_path=public")
-        self._documented = self.value(OWNER) == trust.role("owner")
+        self._documented = self.value(OWNER) == roles.role("owner")
         """Whether the store belongs to the documented owner, so that nodes can have their documented roles."""
 
     def env_of(self, kind: str) -> dict[str, str]:
         """The settings of a node, with the documented role of its kind if the store belongs to the documented owner."""
         if self.env["ROTA_STORE"] != self.store or not self._documented:
             return self.env
-        return {**self.env, "ROTA_STORE": trust.as_role("owner" if kind == "scheduler" else "worker", self.store)}
+        return {**self.env, "ROTA_STORE": roles.as_role("owner" if kind == "scheduler" else "worker", self.store)}
 
     def start(self, kind: str, *options: str) -> forks.Process:
         path, env = self.logs / f"{kind}-{len(self.nodes)}.log", self.env_of(kind)

@@ -24,7 +24,7 @@ from rota.sched.store import open_store  # noqa: E402 - after the line above
 from rota.sched.store.conformance import Cluster  # noqa: E402
 
 from tests.conftest import BOUND  # noqa: E402
-from tests.store.stores import place, sql_testbeds  # noqa: E402, F401 - fixtures
+from tests.store.stores import sql_testbeds, user_store  # noqa: E402, F401 - fixtures
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

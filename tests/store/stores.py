@@ -20,8 +20,8 @@ POSTGRES, MARIADB = "postgres", "mariadb"
 
 
 def on(*stores):
-    """Runs a test with a `place` on each of these stores."""
-    return pytest.mark.parametrize("place", stores, indirect=True)
+    """Runs a test with a `user_store` on each of these stores."""
+    return pytest.mark.parametrize("user_store", stores, indirect=True)
 
 
 on_servers = on(POSTGRES, MARIADB)
@@ -68,7 +68,7 @@ def sql_testbeds(request, tmp_path_factory):
 
 
 @pytest.fixture
-def place(request, sql_testbeds):
+def user_store(request, sql_testbeds):
     if request.param == "postgres":
         yield UserStore(request.getfixturevalue("cluster"), request.getfixturevalue("store_url"))
         return

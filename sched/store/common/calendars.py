@@ -12,6 +12,7 @@ from functools import lru_cache
 from itertools import batched
 from typing import Any
 
+from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import Conflict, NotFound, UsageError
 from rota.sched.store.transaction import Queries, transaction
 from rota.sched.timing.calendars import Calendar, check_full_name, meanings, tenant_of, unknown
@@ -78,7 +79,11 @@ def _found(name: str, tenant: str | None, definitions: Mapping[str, str]) -> Cal
     for each in meanings(name, tenant):
         if each in definitions:
             return parsed_calendar(each, definitions[each])
-    raise unknown(name)
+    raise unknown(name) if meanings(name, tenant) else _foreign(name)
+
+
+def _foreign(name: str) -> UsageError:
+    return UsageError(f"calendar {quoted(name)} names a tenant, and only that tenant can use it: give another calendar")
 
 
 def with_calendars(store: Store, jobs: Sequence[NewJob]) -> Queries[Sequence[NewJob]]:

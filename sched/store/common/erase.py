@@ -13,12 +13,14 @@ from typing import Any, NamedTuple
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.edits import Cancel
 from rota.sched.model.erase_report import ERASED, Erased, without_rotation, without_rules
+from rota.sched.model.limits.hours import calendars_of
 from rota.sched.model.needs import OpenEdge
 from rota.sched.store.common.calendars import belongs_to
 from rota.sched.store.common.children import rows_of
 from rota.sched.store.common.limits.renew_gates import store_limits
 from rota.sched.store.common.needs.waiters import settle
 from rota.sched.store.transaction import Queries, transaction
+from rota.sched.timing.calendars import tenant_of
 lazy from rota.sched.store.common.changes.statements import Target
 lazy from rota.sched.store.protocol import Store
 lazy from rota.sched.store.table_names import Table
@@ -88,6 +90,14 @@ class Erasure:
         return (
             yield from self._of_tenant(f"select app, name from {self._job} where {_OF_TENANT} and {declared} limit 1")
         )
+
+    @transaction(reads=True)
+    def lent_calendars(self) -> Queries[list[tuple[str, str]]]:
+        """Each limit that outlasts the erase and uses a calendar of the tenant, with that calendar."""
+        limits = yield from self._store.known_limits()
+        staying = limits | without_rules(limits, self._tenant)
+        uses = ((name, calendar) for name, limit in staying.items() for calendar in calendars_of(limit))
+        return sorted(use for use in uses if tenant_of(use[1]) == self._tenant)
 
     @transaction(use_indexes=True, reads=True)
     def uncancelled(self) -> Queries[list[Target]]:

@@ -1,4 +1,4 @@
-"""Finds the job that a user means: by its id, its name or its idempotency key, or for a person by the start of its id.
+"""Finds the job that a user means: by its id, its name or its job key, or for a person by the start of its id.
 
 `describe` does the reverse: it adds names and keys to the jobs of a list.
 """
@@ -41,7 +41,7 @@ def find_job(  # noqa: PLR0913 - who looks, and where
     tenant: str | None = None,
     prefer: str | None = None,
 ) -> Queries[str]:
-    """The full id of the job that `text` identifies: a full id, a name or an idempotency key.
+    """The full id of the job that `text` identifies: a full id, a name or a job key.
 
     `key:KEY` finds a key that is also the name or the id of another job.
 

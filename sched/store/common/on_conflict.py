@@ -1,4 +1,4 @@
-"""Submits with `on_conflict`: decides whether a new job takes over the idempotency key of another job.
+"""Submits with `on_conflict`: decides whether a new job takes over the job key of another job.
 
 Every store uses this module. Each key has a row, which names the job that has the key. A submit first locks that row.
 It then reads the job that has the key, in a separate statement. So each of several concurrent submits sees the job of

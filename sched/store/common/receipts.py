@@ -1,6 +1,6 @@
 """Remembers what an AMQP command has done, so that a copy of its message does not do it again.
 
-Like the receipt of a start signal, a command's receipt is a row among the idempotency keys, and expires as they do.
+Like the receipt of a start signal, a command's receipt is a row among the job keys, and expires as they do.
 A store without start signals keeps no receipts.
 """
 

@@ -177,7 +177,7 @@ def _steps_to_repeat(store: Store, batch: DeadResult, how: Redrive) -> Queries[d
 
 
 def _one_of_each_key(store: Store, batch: DeadResult, lost: FormerKeys, earlier: Earlier) -> Queries[None]:
-    """Moves a run to `batch.left` if another job has its idempotency key, and is live or is being redriven.
+    """Moves a run to `batch.left` if another job has its job key, and is live or is being redriven.
 
     Sets `batch.keys_back`.
     """

@@ -1,6 +1,6 @@
 """Keeps a retry from repeating the submits and signals of a handler.
 
-Each submit or signal leaves a receipt with the id of its job among the idempotency keys. The receipt lasts while the
+Each submit or signal leaves a receipt with the id of its job among the job keys. The receipt lasts while the
 handler's run is live or dead. The receipt of a cancelled job is void, because a handler may cancel a job and submit it
 again. That does not apply to a job with a key, which a cancelled job keeps.
 """

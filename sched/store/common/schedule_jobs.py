@@ -42,7 +42,8 @@ def retimed(store: Store, job_id: str, row: StoredJob, job: NewJob, by: str) -> 
 
     Returns the job as it is then. Raises Exhausted if it would have no further tick.
     """
-    yield from LockedJob.of(store, job_id, row).carry_out(Update(by, when=job.when, from_code=True))
+    as_new = row._replace(tenant=job.tenant)  # the new times may have a calendar of the new tenant
+    yield from LockedJob.of(store, job_id, as_new).carry_out(Update(by, when=job.when, from_code=True))
     changed = yield from store.lock_job(job_id, None)
     assert changed is not None
     return (yield from LockedJob.of(store, job_id, changed).bound())

@@ -6,7 +6,7 @@ Such a signal carries the request of its submit. If its job ends without taking 
 (`follows`): the next submit of the key or a scheduler passes it on, and starts a new job for it if need be. So a submit
 need not lock the run, and cannot lose a race with its end. All of this happens under the lock of the key.
 
-Each submit leaves a receipt among the idempotency keys. So a repeated submit is a duplicate, wherever its signal is by
+Each submit leaves a receipt among the job keys. So a repeated submit is a duplicate, wherever its signal is by
 then.
 """
 

@@ -25,8 +25,8 @@ def submit_jobs(
     """Like `Requests.submit`, for any number and any kind of jobs, in one transaction.
 
     So that two submits cannot deadlock, all take their locks in the same order: first the order keys (`order.py`), then
-    the idempotency keys and the names of schedules, each sorted. A submit that needs several statements therefore locks
-    all its idempotency keys in advance.
+    the job keys and the names of schedules, each sorted. A submit that needs several statements therefore locks
+    all its job keys in advance.
     """
     submit = partial(_submit, store, repeated=repeated, own_transaction=own_transaction)
     as_given = submit(jobs)

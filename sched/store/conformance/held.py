@@ -86,7 +86,7 @@ def test_a_held_job_can_be_moved_and_then_cancelled(cluster: Cluster) -> None:
     assert cluster.outcomes(job) == ["cancelled"]
 
 
-def test_a_change_that_does_nothing_leaves_a_held_job_its_turn(cluster: Cluster) -> None:
+def test_a_change_that_does_nothing_leaves_a_held_job_its_position(cluster: Cluster) -> None:
     gate, first, job = _behind_one(cluster)
     gate.submit(5)
     assert not cluster.change(job, Resume(_ME)).changed

@@ -218,7 +218,7 @@ def test_a_key_is_not_taken_for_the_limit_of_a_job(cluster: Cluster) -> None:
     assert [row["limits"] for row in cluster.find("run")] == [["mail", ["stripe", "job:7"]]]
 
 
-def test_a_key_with_a_weight_has_several_runs_in_its_turn(cluster: Cluster) -> None:
+def test_a_key_with_a_weight_has_several_runs_in_each_round(cluster: Cluster) -> None:
     gate = _Gate(cluster, Limit("stripe", running=1, key="n"))
     gate.change(SetLimit("stripe", key="2", weight=2))
     gate.submit(1, 1, 1, 2, 2, 2, 2)

@@ -54,7 +54,7 @@ def test_the_names_of_mailboxes_are_compared_exactly_and_have_a_limit(cluster: C
             mail.keep_mailbox(name, [("events", key)], 60)
 
 
-def test_letters_and_mailboxes_expire_and_housekeeping_spares_the_others(cluster: Cluster) -> None:
+def test_messages_and_mailboxes_expire_and_housekeeping_spares_the_others(cluster: Cluster) -> None:
     mail = _Mail(cluster)
     for name, seconds in ("long", 600), ("short", 60), ("again", 60):
         mail.keep_mailbox(name, _BINDINGS, seconds)

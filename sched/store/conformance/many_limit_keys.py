@@ -43,7 +43,7 @@ def _starts(gate: _Gate, number: int, *schedulers: int) -> Counter[int]:
     return found
 
 
-def test_each_of_very_many_keys_gets_a_turn_before_one_gets_its_second(cluster: Cluster) -> None:
+def test_each_of_very_many_keys_gets_a_start_before_one_gets_its_second(cluster: Cluster) -> None:
     gate = _Gate(cluster, Limit("imports", running=55, key="n"))
     _submit(cluster, [*range(1100), *[0, 1, 10] * 30])
     assert _hold_all(gate) == 1190
@@ -77,7 +77,7 @@ def test_a_key_starts_behind_many_paused_keys(cluster: Cluster) -> None:
     assert _starts(gate, 20) == Counter({999: 20})
 
 
-def test_many_keys_of_a_paused_queue_use_up_no_turns(cluster: Cluster) -> None:
+def test_many_keys_of_a_paused_queue_use_up_no_share(cluster: Cluster) -> None:
     cluster.queues = ["mail", "other"]
     gate = _Gate(cluster, Limit("imports", running=2, key="n"))
     _submit(cluster, range(_MANY))

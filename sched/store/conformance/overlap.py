@@ -280,7 +280,7 @@ def test_a_superseded_attempt_does_not_start_the_next_run(cluster: Cluster) -> N
 
 
 @pytest.mark.parametrize("overlap", ["skip", "wait", "cancel_other"])
-def test_a_redriven_run_waits_for_its_turn(cluster: Cluster, overlap: str) -> None:
+def test_a_redriven_run_waits_for_the_live_one(cluster: Cluster, overlap: str) -> None:
     line = _Line(cluster, overlap)
     line.end(line.begun, "dead")
     (second,) = cluster.begin(line.worker, *line.tick())

@@ -1,4 +1,4 @@
-"""Submits with `on_conflict="keep"` or `"replace"`, which leave one job for an idempotency key.
+"""Submits with `on_conflict="keep"` or `"replace"`, which leave one job for a job key.
 
 Both find the key's job for as long as it lives, even after the key's seven days. A replaced job never starts again.
 """

@@ -278,7 +278,7 @@ create table rota.run_progress (
 -- While tenants have a key, a row without a tenant and without a job guards that key. A submit without a tenant runs
 -- into the guard, and only then has to look for tenants. A submit with a tenant locks the guard first
 -- (functions/guard_key.sql).
-create table rota.key (                     -- idempotency keys
+create table rota.key (                     -- job keys
   scope text not null,                      -- the AMQP sender whose message id is the key; empty for a key that a user has given
   key text not null,
   job_id uuid,                              -- null for a guard, and for the lock of a name (functions/claim_name.sql)
@@ -591,7 +591,7 @@ create table rota.recipient (               -- one row for each AMQP submit with
   job_id uuid not null,
   reply_to text not null,
   correlation_id text,
-  sender_key text not null,                 -- the idempotency key of the submit
+  sender_key text not null,                 -- the job key of the submit
   notified text,                            -- the time of the latest death whose notice the broker has confirmed
   pause_s float8 not null,                  -- the time between the last check of the job and the next
   due_at timestamptz not null               -- the time of the next check
@@ -710,7 +710,7 @@ create index stream_checked on rota.stream (checked_at) where checked_at is not 
 
 create table rota.signal (
   job_id uuid not null,
-  key text not null,                        -- an idempotency key from the sender, or else a random one
+  key text not null,                        -- a job key from the sender, or else a random one
   scheduled_for timestamptz,                -- the run that gets it; null for the only run of its job
   signal_name text not null,
   value jsonb not null,

@@ -42,7 +42,7 @@ def _keeps_key(now: str) -> sa.ColumnElement[bool]:
 
 
 def keeping_keys(jobs: Sequence[str], now: str) -> Queries[set[str]]:
-    """The jobs among these whose idempotency keys hold: they are scheduled, live or dead, or have ended within KEY_SECONDS."""
+    """The jobs among these whose job keys hold: they are scheduled, live or dead, or have ended within KEY_SECONDS."""
     if not jobs:
         return set()
     stored = sa.select(t.job.c.id).where(t.job.c.id.in_(jobs))

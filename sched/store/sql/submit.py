@@ -1,4 +1,4 @@
-"""New jobs in the SQL store, with their names and idempotency keys."""
+"""New jobs in the SQL store, with their names and job keys."""
 
 from collections.abc import Collection, Sequence
 from datetime import datetime
@@ -51,7 +51,7 @@ def submit(
 
 
 def reserve_keys(store: Base, jobs: Sequence[NewJob]) -> Queries[None]:
-    """Locks the idempotency keys of jobs, and the names of schedules.
+    """Locks the job keys of jobs, and the names of schedules.
 
     A missing key gets a row that counts as expired, so that there is a row to lock (see `gap_locks.py`). SQLite needs
     no locks, because it has only one writer.
@@ -65,7 +65,7 @@ def reserve_keys(store: Base, jobs: Sequence[NewJob]) -> Queries[None]:
 
 
 def _key_ids(jobs: Sequence[NewJob]) -> set[str]:
-    """The ids of the idempotency keys of jobs, and of their guards."""
+    """The ids of the job keys of jobs, and of their guards."""
     return {each for job in jobs if (key := key_of(job)) for each in (key, guard_of(job) if job.tenant else key)}
 
 
@@ -161,13 +161,13 @@ def _known_keys(jobs: Sequence[NewJob], now: str) -> Queries[tuple[dict[str, Any
     for some in portions(_key_ids(jobs)):
         rows = yield Query(locking(sa.select(t.key).where(t.key.c.id.in_(some)), t.key))
         guards |= {row.id for row in rows if row.until and not row.job_id}
-        by_key |= {row.id: (row.job_id, row.request, None) for row in (yield from _held(rows, now))}
+        by_key |= {row.id: (row.job_id, row.request, None) for row in (yield from _taken(rows, now))}
         if expired := [row.id for row in rows if row.id not in by_key and row.id not in guards]:
             yield Query(Delete(t.key).where(t.key.c.id.in_(expired)))
     return by_key, guards
 
 
-def _held(rows: Sequence[Any], now: str) -> Queries[list[Any]]:
+def _taken(rows: Sequence[Any], now: str) -> Queries[list[Any]]:
     """Those rows of the table `key` whose job still has its key."""
     alive = yield from keeping_keys([row.job_id for row in rows if row.until < now and row.job_id], now)
     return [row for row in rows if row.job_id and (row.until >= now or row.job_id in alive)]
@@ -181,12 +181,12 @@ def _used_with_tenant(
     for guard in sorted(guards & {key_of(job) for job in jobs}):
         rows = yield Query(locking(sa.select(t.key).where(t.of_tenants(t.key, guard)), t.key))
         for n in range(0, len(rows), MOST_KEYS):
-            found |= {guard: True} if guard not in found and (yield from _held(rows[n : n + MOST_KEYS], now)) else {}
+            found |= {guard: True} if guard not in found and (yield from _taken(rows[n : n + MOST_KEYS], now)) else {}
     return found
 
 
 def _remember(jobs: Sequence[NewJob], new: set[str], guards: set[str], now: str) -> Queries[None]:
-    """Stores the idempotency keys of new jobs, and their guards. `guards` has the ids of the stored guards."""
+    """Stores the job keys of new jobs, and their guards. `guards` has the ids of the stored guards."""
     until, rows = shifted(now, KEY_SECONDS), {}
     for job in jobs:
         if job.id in new and (key := key_of(job)):

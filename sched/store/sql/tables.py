@@ -82,7 +82,7 @@ def remedy_for(version: int) -> str | None:
 
 
 def key_id(key: str, scope: str = "", tenant: str | None = None) -> str:
-    """A hash of an idempotency key and its scope, and then the tenant. Their text would be too long for an index."""
+    """A hash of a job key and its scope, and then the tenant. Their text would be too long for an index."""
     return hashlib.sha256(f"{scope}\0{key}".encode()).hexdigest()[:_HASH] + (tenant or "")
 
 
@@ -223,7 +223,7 @@ run = _table(
 )
 """Live, dead and ended runs."""
 key = _by_key("key", "job_id request until", sa.Index("rota_key_until", "until"))
-"""Idempotency keys. A guard (`sched/store/postgres/schema.sql`) has an empty `job_id`, but an `until`."""
+"""Job keys. A guard (`sched/store/postgres/schema.sql`) has an empty `job_id`, but an `until`."""
 run_checkpoint = _table("run_checkpoint", "job_id scheduled_for", "value")
 former_name = _by_key("former_name", "job_id until")
 applied_schedule = _by_key("applied_schedule", "memories")

@@ -41,7 +41,7 @@ from rota.sched.model.request import Options
 from rota.sched.store import open_store
 from rota.sched.store.values import Event
 
-from tests import trust
+from tests import roles
 from tests.chaos.proxy import Proxy
 from tests.conftest import BOUND
 from tests.integration.amqp.test_ingest import SCHEMA, Service, answer, scheduler, store  # noqa: F401 - a fixture
@@ -68,7 +68,7 @@ def user(management, broker_url):
 
     def make(row=LEAST, prefix="shop", **other):
         names.append(f"{prefix}-{secrets.token_hex(4)}")
-        return management.create_user(names[-1], vhost, **trust.permissions(row, shop=names[-1]) | other)
+        return management.create_user(names[-1], vhost, **roles.permissions(row, shop=names[-1]) | other)
 
     yield make
     for name in names:

@@ -13,7 +13,7 @@ from app import broken, effect, flaky_effect, slow_effect
 from rota import Client
 from rota.sched.gateway import schemas
 
-from tests import forks, trust
+from tests import forks, roles
 from tests.conftest import BOUND
 
 HISTORY = """
@@ -146,6 +146,6 @@ def test_the_command_shows_switches_and_follows_events(fleet):
 def test_clients_cause_events_without_a_right_to_write_them(fleet):
     fleet.rota("events", "--on", "job.submitted")
     with closing(Listener(fleet.env["ROTA_BROKER"], "job.submitted.#")) as listener:
-        with Client.open(trust.as_role("client", fleet.store)) as client:
+        with Client.open(roles.as_role("client", fleet.store)) as client:
             ref = client.submit(effect.call(key="k"))
         assert listener.next()[1]["subject"] == ref.id

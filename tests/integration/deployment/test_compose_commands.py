@@ -14,7 +14,7 @@ import psycopg
 import pytest
 from servers import process
 
-from tests import trust
+from tests import roles
 from tests.conftest import BOUND, create_roles, grant_rights
 
 pytestmark = pytest.mark.empty_vhost
@@ -49,7 +49,7 @@ def running(names: list[str], env: dict[str, str], logs: Path) -> Iterator[dict[
         for name in names:
             log = stack.enter_context((logs / f"{name}.log").open("wb"))
             command = [ROTA, *commands()[name][1:]]
-            store = trust.as_role("owner" if "scheduler" in command else "worker", env["ROTA_STORE"])
+            store = roles.as_role("owner" if "scheduler" in command else "worker", env["ROTA_STORE"])
             nodes[name] = subprocess.Popen(
                 command, env=env | {"ROTA_STORE": store}, cwd=DEMO, stdout=log, stderr=subprocess.STDOUT
             )
@@ -83,8 +83,8 @@ def test_nodes_become_healthy_and_exit_cleanly_when_they_are_terminated(
 ):
     create_roles(empty_store_url, services.store)
     with psycopg.connect(empty_store_url) as db:  # for the tables of the demo app
-        db.execute(f"grant create on schema public to {trust.role('owner')}")
-    env = environment(trust.as_role("owner", empty_store_url), broker_url)
+        db.execute(f"grant create on schema public to {roles.role('owner')}")
+    env = environment(roles.as_role("owner", empty_store_url), broker_url)
     subprocess.run(commands()["migrate"], env=env, cwd=DEMO, check=True, capture_output=True)
     grant_rights(empty_store_url)
     assert not healthy(env)

@@ -8,7 +8,7 @@ import pytest
 from app import broken, effect, fail, hanging_effect, snoozing_effect
 from rota import Client, RunFailed
 
-from tests import trust
+from tests import roles
 from tests.integration.conftest import fleet_on, ready_fleet
 from tests.waiting import BOUND
 
@@ -50,7 +50,7 @@ def test_commands_reach_the_broker_and_say_what_needs_rabbitmq(store_url, tmp_pa
         )
         (row,) = fleet.until("a parked message", lambda: fleet.rota("parked", "list", "--json").splitlines())
         assert (json.loads(row)["id"], json.loads(row)["queue"]) == ("odd", "rota.q.demo")
-        assert "odd" in fleet.rota("parked", "list", "--store", trust.as_role("reader", store_url))
+        assert "odd" in fleet.rota("parked", "list", "--store", roles.as_role("reader", store_url))
         _, checks = fleet.doctor()
         assert checks["broker"]["text"] == "messages are in the store"
         assert "not a work message" in checks["rota.parked"]["text"]

@@ -12,7 +12,7 @@ from rota.cli.commands.doctor import examine
 from rota.sched.node.settings import Settings
 from rota.sched.store import open_store
 
-from tests import forks, trust
+from tests import forks, roles
 from tests.integration.conftest import ROTA
 from tests.waiting import until
 
@@ -28,21 +28,21 @@ def rota(store_url):
     """Runs a command with the rights of a role, and returns its exit code."""
 
     def run(role, *words):
-        return forks.run([ROTA, *words], {**os.environ, "ROTA_STORE": trust.as_role(role, store_url)}).returncode
+        return forks.run([ROTA, *words], {**os.environ, "ROTA_STORE": roles.as_role(role, store_url)}).returncode
 
     return run
 
 
 def test_a_client_can_submit_and_nothing_else(store_url):
-    with Client.open(trust.as_role("client", store_url)) as client:
+    with Client.open(roles.as_role("client", store_url)) as client:
         ref = client.submit(send.call(n=1), key="1")
         assert client.submit(send.call(n=1), key="1").id == ref.id
-    with psycopg.connect(trust.as_role("client", store_url)) as db, pytest.raises(psycopg.errors.InsufficientPrivilege):
+    with psycopg.connect(roles.as_role("client", store_url)) as db, pytest.raises(psycopg.errors.InsufficientPrivilege):
         db.execute("delete from rota.run")
 
 
 def test_a_client_can_need_a_key_that_looks_like_that_of_a_retried_task(store_url):
-    with Client.open(trust.as_role("client", store_url)) as client, Client.open(store_url) as owner:
+    with Client.open(roles.as_role("client", store_url)) as client, Client.open(store_url) as owner:
         first, _ = (client.submit(send.call(n=1), key=key) for key in ("x", "x#2"))
         waiters = [client.submit(send.call(n=2), needs=["x"])]
         owner.cancel(first)
@@ -59,11 +59,11 @@ def test_a_resume_succeeds_although_the_role_cannot_read_what_its_warning_needs(
     with Client.open(store_url) as client, psycopg.connect(store_url, autocommit=True) as db:
         client.submit(send.call(n=1), queue="mail")
         assert rota("owner", *command.replace("resume", "pause").split()) == 0
-        db.execute(f"revoke select on rota.{table} from {trust.role('worker')}")
+        db.execute(f"revoke select on rota.{table} from {roles.role('worker')}")
         try:
             assert rota("worker", *command.split()) == 0
         finally:
-            db.execute(f"grant select on rota.{table} to {trust.role('worker')}")
+            db.execute(f"grant select on rota.{table} to {roles.role('worker')}")
         assert not any(queue["paused"] for queue in client.status().queues)
         assert not any(limit["paused"] for limit in client.run(client.store.limits()))
 
@@ -75,7 +75,7 @@ def test_a_reader_can_explain_a_dead_run(store_url):
             "insert into rota.dead (job_id, scheduled_for, part, queue, handler, args, attempt, losses, due_at, claimed_at, died_at, reason)"
             " select id, scheduled_for, part, queue, handler, args, 1, 0, now(), now(), now(), 'no' from rota.job"
         )
-    with Client.open(trust.as_role("reader", store_url)) as client:
+    with Client.open(roles.as_role("reader", store_url)) as client:
         assert any(reason.remedy.startswith("rota redrive") for reason in client.explain(job))
 
 
@@ -84,7 +84,7 @@ def test_a_reader_can_look_and_not_change(store_url, rota):
         job = client.submit(send.call(n=1), key="invoice-7").id
     for words in ("status",), ("jobs",), ("runs", "--history"), ("dead",), ("show", job):
         assert rota("reader", *words) == 0, words
-    with Client.open(trust.as_role("reader", store_url)) as client:
+    with Client.open(roles.as_role("reader", store_url)) as client:
         assert client.handler_figures() == []
         assert [row["label"] for row in client.run(client.store.described(list(client.jobs())))] == ["invoice-7"]
         assert client.run(client.store.tenants("history", 10)) == []
@@ -93,7 +93,7 @@ def test_a_reader_can_look_and_not_change(store_url, rota):
 
 
 def test_a_worker_cannot_give_itself_rights_over_other_users(store_url):
-    with psycopg.connect(trust.as_role("worker", store_url)) as db, pytest.raises(psycopg.errors.InsufficientPrivilege):
+    with psycopg.connect(roles.as_role("worker", store_url)) as db, pytest.raises(psycopg.errors.InsufficientPrivilege):
         db.execute("insert into rota.access select * from rota.access")
 
 
@@ -103,7 +103,7 @@ def test_the_nodes_in_these_tests_have_the_documented_roles(fleet):
         "select distinct rolname, rolsuper or rolcreatedb or rolcreaterole from pg_stat_activity join pg_roles on oid = usesysid"
         " where datname = current_database() and application_name like 'rota %'"
     )
-    assert sorted(found) == [(trust.role("owner"), False), (trust.role("worker"), False)]
+    assert sorted(found) == [(roles.role("owner"), False), (roles.role("worker"), False)]
 
 
 @pytest.fixture
@@ -129,12 +129,12 @@ def migrate(url):
 @pytest.mark.tier("long")
 @pytest.mark.parametrize("own_schema", [True, False])
 def test_the_administrator_of_a_managed_server_can_follow_the_page(managed, own_schema):
-    roles, *blocks = re.findall(r"```sql\n(.*?)```", trust.PAGE, re.DOTALL)
+    creation, *blocks = re.findall(r"```sql\n(.*?)```", roles.PAGE, re.DOTALL)
     with psycopg.connect(managed("admin"), autocommit=True) as db:
-        db.execute(roles)
+        db.execute(creation)
         if not own_schema:
             db.execute("revoke create on database app from rota_owner")
-            db.execute(re.search(r"`([^`]*create schema rota [^`]*)`", trust.PAGE)[1])
+            db.execute(re.search(r"`([^`]*create schema rota [^`]*)`", roles.PAGE)[1])
     migrate(managed("rota_owner"))
     with psycopg.connect(managed("rota_owner")) as db:
         for block in blocks:

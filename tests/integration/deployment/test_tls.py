@@ -14,7 +14,7 @@ from rota import BrokerClient, Call, Unreachable
 from servers import process
 from servers.management import Management
 
-from tests import trust
+from tests import roles
 from tests.conftest import BOUND, migrate_with_roles
 from tests.integration.conftest import fleet_on
 
@@ -56,7 +56,7 @@ def certificates(tmp_path: Path) -> Path:
     certify(folder, "other-ca", "Other CA")
     signed = ("-CA", "ca.pem", "-CAkey", "ca.key", "-addext")
     certify(folder, "server", "localhost", *signed, "subjectAltName=DNS:localhost")
-    for name, role in (("client", "rota"), ("scheduler", trust.role("owner")), ("worker", trust.role("worker"))):
+    for name, role in (("client", "rota"), ("scheduler", roles.role("owner")), ("worker", roles.role("worker"))):
         certify(folder, name, role, *signed, "subjectAltName=DNS:client")
     return folder
 
@@ -94,7 +94,7 @@ def servers(make_postgres, make_rabbitmq, certificates) -> Servers:
     migrate_with_roles(server.url)
     management = Management(node.url, node.management_url)
     assert process.wait_until(management.answers, BOUND, every=0.5)
-    management.create_user("member", "/", **trust.permissions("schedulers, workers"))
+    management.create_user("member", "/", **roles.permissions("schedulers, workers"))
     store, broker = secure_postgres(server, certificates), secure_rabbitmq(node, certificates)
     ca, certificate, key = (certificates / name for name in ("ca.pem", "client.pem", "client.key"))
     return Servers(

@@ -15,7 +15,7 @@ import pytest
 from rota import Client, RunFailed
 from rota.sched.model.job import Call
 
-from tests import forks, trust
+from tests import forks, roles
 from tests.conftest import BOUND
 from tests.integration.conftest import Fleet
 from tests.store.former_names import RESTORE_FORMER_NAMES
@@ -106,7 +106,7 @@ def test_migrate_keeps_the_tables_of_a_role_named_rota_out_of_rotas_schema(empty
 
 
 def test_migrate_goes_on_if_the_user_may_not_migrate_rotas_tables(store_url, tmp_path):
-    setting = json.dumps({"STORE": trust.as_role("worker", store_url)})
+    setting = json.dumps({"STORE": roles.as_role("worker", store_url)})
     till = Till(tmp_path, store_url)
     last_day = till.sql(
         "select max(inhrelid::regclass::text) from pg_inherits where inhparent = 'rota.history'::regclass"

@@ -10,7 +10,7 @@ import pytest
 from rota import Client
 from rota.sched.model.job import Call
 
-from tests import trust
+from tests import roles
 from tests.integration.conftest import ROTA, fleet_on
 
 APP = """
@@ -34,7 +34,7 @@ def test_a_command_cannot_read_the_environment_of_its_worker(store_url, broker_u
     with fleet_on(store_url, broker_url, tmp_path) as fleet, Client.open(store_url) as client:
         fleet.start("scheduler")
         worker = [*AS_USER, ROTA, "worker", "hidden:app", "--processes", processes]
-        env = {**fleet.env, "PYTHONPATH": str(tmp_path), "ROTA_STORE": trust.as_role("worker", store_url)}
+        env = {**fleet.env, "PYTHONPATH": str(tmp_path), "ROTA_STORE": roles.as_role("worker", store_url)}
         fleet.nodes.append(subprocess.Popen(worker, env=env))
         fleet.until_working()
         jobs = [client.submit(Call(name, {"command": SPY}, "hidden")).id for name in ("plain", "isolated")]

@@ -8,7 +8,7 @@ import psycopg
 import pytest
 from rota import Client, NotFound, Submission, after
 
-from tests import trust
+from tests import roles
 from tests.conftest import BOUND
 from tests.integration.conftest import fleet_on
 from tests.integration.needs.needs_app import isolated, part, quick, total
@@ -51,7 +51,7 @@ def test_a_large_batch_ends_once_with_all_results(fleet, client):
 
 
 def test_a_batch_exists_once_the_caller_commits_and_the_role_of_clients_may_submit_it(fleet, client, store_url):
-    url = trust.as_role("client", store_url)
+    url = roles.as_role("client", store_url)
     with Client.open(url) as own, psycopg.connect(url) as db:
         own.submit(total.call(), needs=[part.call(1)], connection=db)
         db.rollback()

@@ -40,7 +40,7 @@ from rota.sched.model.names import HandlerRow
 from servers import install
 from sqlalchemy import text
 
-from tests import forks, trust
+from tests import forks, roles
 from tests.conftest import BOUND
 from tests.integration.conftest import ROTA
 from tests.schedule import repeat
@@ -150,10 +150,10 @@ def default_clients() -> Iterator[None]:
 @pytest.fixture
 def owner_url(store_url: str) -> str:
     """The owner's URL of a store that has existed since yesterday. The owner may create the tables of handlers."""
-    url, today = trust.as_role("owner", store_url), datetime.now(UTC).date()
+    url, today = roles.as_role("owner", store_url), datetime.now(UTC).date()
     with psycopg.connect(store_url) as db:
-        db.execute(trust.grants("owner", db.info.dbname))  # a copy of a database lacks the grants on the original
-        db.execute(f"grant create on schema public to {trust.role('owner')}")
+        db.execute(roles.grants("owner", db.info.dbname))  # a copy of a database lacks the grants on the original
+        db.execute(f"grant create on schema public to {roles.role('owner')}")
     with psycopg.connect(url) as db:
         day = today - timedelta(days=1)
         db.execute(
@@ -281,8 +281,8 @@ def test_the_commands_for_rabbitmqctl_run(folder, node, owner_url, monkeypatch):
     ctl = shlex.join(node._command("rabbitmqctl"))
     assert shell.run(create.replace("rabbitmqctl", ctl).replace(":5672", f":{port}")) == 1
     assert re.findall(r"^failed +(\w+)", shell.output(), re.MULTILINE) == ["no_scheduler", "no_worker"], shell.output()
-    with pika.BlockingConnection(pika.URLParameters(f"amqp://rota:secret@127.0.0.1:{port}/rota")) as link:
-        link.channel().queue_declare("rota.q.mail", durable=True, arguments={"x-queue-type": "quorum"})
+    with pika.BlockingConnection(pika.URLParameters(f"amqp://rota:secret@127.0.0.1:{port}/rota")) as connection:
+        connection.channel().queue_declare("rota.q.mail", durable=True, arguments={"x-queue-type": "quorum"})
     assert shell.run(delete.replace("rabbitmqctl", ctl)) == 0, shell.output()
     assert "successfully deleted" in shell.output()
 

@@ -21,7 +21,7 @@ from rota.sched.base.errors import RotaError
 from rota.sched.store import open_store
 from sqlalchemy.orm import Session
 
-from tests import forks, trust
+from tests import forks, roles
 from tests.conftest import BOUND, ROOT
 from tests.integration.conftest import ROTA
 from tests.waiting import until
@@ -109,8 +109,8 @@ def store(request, nodes, monkeypatch):
         monkeypatch.setenv("PGOPTIONS", "-c search_path=public")
         monkeypatch.setenv("ROTA_STORE", url)
         monkeypatch.setenv("ROTA_BROKER", request.getfixturevalue("broker_url"))
-        nodes("scheduler", ROTA_STORE=trust.as_role("owner", url))
-        nodes("worker", "shop:app", ROTA_STORE=trust.as_role("worker", url))
+        nodes("scheduler", ROTA_STORE=roles.as_role("owner", url))
+        nodes("worker", "shop:app", ROTA_STORE=roles.as_role("worker", url))
         return url
     nodes("dev", "shop.py")
     return f"sqlite:///{nodes.folder}/.rota/dev.db"

@@ -1,4 +1,4 @@
-"""Upgrades (docs/guides/upgrading.md): from 0.3.0 and from the previous release with a stop, and to a simulated next one."""
+"""Upgrades (docs/guides/upgrading.md): from 0.3.0 and from 0.7.0 with a stop, and to a simulated next one."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from app import app
 from rota import Client, Refused
 from rota.sched.store.postgres import versions as schema
 
-from tests import forks, previous, trust
+from tests import forks, previous, roles
 from tests.catalog import catalog
 from tests.conftest import BOUND, create_roles, grant_rights
 from tests.integration.conftest import ROTA, fleet_on
@@ -38,13 +38,13 @@ where relnamespace = 'rota'::regnamespace and relkind in ('r', 'p') and not reli
 
 @pytest.fixture(scope="module")
 def previous_release(tmp_path_factory):
-    """The folder of the previous release."""
-    return install(previous.newest(), tmp_path_factory.mktemp("previous"))
+    """The folder of the last release with an earlier schema."""
+    return install("0.7.0", tmp_path_factory.mktemp("previous"))
 
 
 @pytest.fixture(scope="module")
 def old_release(tmp_path_factory):
-    """The folder of the last release from which an upgrade needs a stop."""
+    """The folder of an early release, whose store passes through most migrations."""
     return install("0.3.0", tmp_path_factory.mktemp("old"))
 
 
@@ -85,7 +85,7 @@ def fleet_of(release, services, store, broker, logs):
 
 def migrate(program, store):
     """Migrates as the owner, and runs the grants again. Returns the version of the schema."""
-    done = forks.run([*program, "migrate", "--json", "--store", trust.as_role("owner", store)])
+    done = forks.run([*program, "migrate", "--json", "--store", roles.as_role("owner", store)])
     assert done.returncode == 0, done.stderr
     grant_rights(store)
     return json.loads(done.stdout)["version"]
@@ -160,7 +160,7 @@ def test_each_job_has_one_effect_through_an_upgrade_with_a_stop(release, request
     fleet.rota("submit", "noop", "--every", "1s", "--name", "tick")
     with traffic(fleet):
         until_busy(fleet, old_worker, runs=20)
-        refused = forks.run([ROTA, "migrate", "--store", trust.as_role("owner", fleet.store)])
+        refused = forks.run([ROTA, "migrate", "--store", roles.as_role("owner", fleet.store)])
         assert refused.returncode
         assert all(f":{node.pid} " in refused.stderr for node in nodes)
         for node in nodes:

@@ -7,7 +7,7 @@ from rota import Client, Submission
 from rota.cli.main import app as commands
 from typer.testing import CliRunner
 
-from tests import trust
+from tests import roles
 from tests.integration.conftest import ready_fleet
 
 TABLES = "select tablename from pg_tables where schemaname = 'rota'"
@@ -30,7 +30,7 @@ def test_an_erase_under_load_leaves_no_trace_and_spares_the_other_tenant(store_u
 
         assert "Without a terminal, `rota erase` cannot ask: add --yes" in fleet.rota("erase", "--tenant=acme", code=1)
         done = json.loads(
-            fleet.rota("erase", "--tenant=acme", "--yes", "--json", f"--store={trust.as_role('worker', store_url)}")
+            fleet.rota("erase", "--tenant=acme", "--yes", "--json", f"--store={roles.as_role('worker', store_url)}")
         )
         assert (done["tenant"], done["running"] > 0, done["dry_run"]) == ("acme", True, False)
         assert traces(fleet) == []

@@ -67,7 +67,7 @@ def test_a_sweep_recovers_more_runs_than_a_statement_has_parameters(cluster, sql
     assert [len(cluster.claim(scheduler)) for _ in range(4)] == [500, 500, 500, 0]
 
 
-def test_a_house_loses_a_node_even_if_the_test_has_taken_longer_than_a_lease(cluster):
+def test_a_cluster_loses_a_node_even_if_the_test_has_taken_longer_than_a_lease(cluster):
     lost, scheduler = cluster.join(), cluster.join()
     cluster.testbed.pass_time(60)
     assert cluster.lose(scheduler, lost).dead_nodes == [lost]

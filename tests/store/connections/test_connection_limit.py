@@ -38,22 +38,24 @@ OPEN = "select application_name from pg_stat_activity where datname = current_da
 
 
 @pytest.fixture
-def few(place):
+def few(user_store):
     """The URL of a user who may have LIMIT connections."""
-    name, url = f"few_{uuid.uuid4().hex[:8]}", sa.make_url(place.url)
-    if place.store.dialect == "postgresql":
+    name, url = f"few_{uuid.uuid4().hex[:8]}", sa.make_url(user_store.url)
+    if user_store.store.dialect == "postgresql":
         rights = "in role pg_read_all_data, pg_write_all_data"
-        place.sql(f"create role {name} login password 'secret' connection limit {LIMIT} {rights}")
-        place.sql(f"grant execute on all functions in schema rota to {name}")
-        place.sql(f"alter role {name} set search_path = rota, public")  # the administrator's tables are in the first
+        user_store.sql(f"create role {name} login password 'secret' connection limit {LIMIT} {rights}")
+        user_store.sql(f"grant execute on all functions in schema rota to {name}")
+        user_store.sql(
+            f"alter role {name} set search_path = rota, public"
+        )  # the administrator's tables are in the first
         drop = f"drop owned by {name}; drop role {name}"
     else:
         for host in ("%", "localhost"):
-            place.sql(f"create user '{name}'@'{host}' identified by 'secret' with max_user_connections {LIMIT}")
-            place.sql(f"grant all on {url.database}.* to '{name}'@'{host}'")
+            user_store.sql(f"create user '{name}'@'{host}' identified by 'secret' with max_user_connections {LIMIT}")
+            user_store.sql(f"grant all on {url.database}.* to '{name}'@'{host}'")
         drop = f"drop user '{name}'@'%', '{name}'@'localhost'"
     yield url.set(username=name, password="secret").render_as_string(False)
-    place.sql(drop)
+    user_store.sql(drop)
 
 
 @pytest.fixture
@@ -66,9 +68,9 @@ def taken(few):
 
 
 @pytest.fixture
-def worker(place, few):
+def worker(user_store, few):
     with closing(open_store(few)) as store:
-        yield Worker(SimpleNamespace(cluster=place.cluster, store=store))
+        yield Worker(SimpleNamespace(cluster=user_store.cluster, store=store))
 
 
 async def write(worker, ctx):
@@ -100,7 +102,9 @@ CALLS = {
 @pytest.mark.tier("long")
 @on_servers
 @pytest.mark.parametrize("call", CALLS)
-async def test_a_run_waits_for_a_connection_and_the_process_names_the_cause(place, worker, taken, call, monkeypatch):
+async def test_a_run_waits_for_a_connection_and_the_process_names_the_cause(
+    user_store, worker, taken, call, monkeypatch
+):
     monkeypatch.setattr(group_commit, "WAIT_SECONDS", 1.0)
     (ctx,) = worker.begin()
     waiting = asyncio.create_task(CALLS[call](worker, ctx))
@@ -109,12 +113,12 @@ async def test_a_run_waits_for_a_connection_and_the_process_names_the_cause(plac
     assert "connections" in watchdog.problems()["connection_limit"]
     taken.close()
     await waiting
-    assert (place.charges(), worker.errors) == ([1] if "transaction" in call or call == "write" else [], {})
+    assert (user_store.charges(), worker.errors) == ([1] if "transaction" in call or call == "write" else [], {})
 
 
 @on(POSTGRES)
 @FORMS
-async def test_more_runs_than_connections_take_turns(place, worker, form):
+async def test_more_runs_than_connections_take_turns(user_store, worker, form):
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(8))  # in a worker, each run has its own threads
     worker.pools._size = 8
     runs = worker.begin(8)
@@ -122,7 +126,7 @@ async def test_more_runs_than_connections_take_turns(place, worker, form):
     await asyncio.gather(
         *(in_block(ctx, form, slow, f"insert into charge values ({n}, 0)") for n, ctx in enumerate(runs))
     )
-    assert place.charges() == list(range(8))
+    assert user_store.charges() == list(range(8))
 
 
 @on(POSTGRES)
@@ -149,26 +153,26 @@ async def test_a_blocking_call_does_not_wait_in_the_event_loop(worker, taken):
 
 @on(POSTGRES)
 @FORMS
-async def test_idle_connections_close_while_another_transaction_stays_open(place, form, monkeypatch):
-    worker = Worker(place)
+async def test_idle_connections_close_while_another_transaction_stays_open(user_store, form, monkeypatch):
+    worker = Worker(user_store)
     long, short = worker.begin(2)
-    with place.engine.begin() as gate:
+    with user_store.engine.begin() as gate:
         gate.exec_driver_sql("select pg_advisory_xact_lock(1)")
         block = asyncio.create_task(in_block(long, form, "select pg_advisory_xact_lock(1)"))
         await until_async(
-            lambda: place.sql(
+            lambda: user_store.sql(
                 "select 1 from pg_locks where not granted and database = (select oid from pg_database where datname = current_database())"
             )
         )
         await short.acheckpoint(1)
         await in_block(short, form)
         await worker.pools.close_idle()
-        assert len(place.sql(OPEN.format("handlers"))) == 3
+        assert len(user_store.sql(OPEN.format("handlers"))) == 3
         monkeypatch.setattr(connection_pools, "IDLE_SECONDS", 0.0)
         await worker.pools.close_idle()
-        await until_async(lambda: len(place.sql(OPEN.format("handlers"))) == 1)
+        await until_async(lambda: len(user_store.sql(OPEN.format("handlers"))) == 1)
     await block
-    await until_async(lambda: not place.sql(OPEN.format("handlers")))
+    await until_async(lambda: not user_store.sql(OPEN.format("handlers")))
 
 
 # The parts of a node.
@@ -182,25 +186,25 @@ def own_name(first="select 1"):
 
 
 @on(POSTGRES)
-async def test_a_part_has_its_own_connection_only_while_it_is_busy(place, monkeypatch):
+async def test_a_part_has_its_own_connection_only_while_it_is_busy(user_store, monkeypatch):
     monkeypatch.setattr(watchdog, "PING_SECONDS", 0.05)
     monkeypatch.setattr(node_connections, "SHARED_SECONDS", 60.0)
-    connections = NodeConnections(place.store, "part shared")
+    connections = NodeConnections(user_store.store, "part shared")
     busy, calm = connections.connection("part busy"), connections.connection("part calm")
     async with connections.tended():
         assert await asyncio.gather(busy.run(own_name()), calm.run(own_name())) == ["rota part shared"] * 2
         monkeypatch.setattr(node_connections, "BUSY_RATE", 1)
         monkeypatch.setattr(node_connections, "BUSY_SECONDS", 0.5)
         assert await busy.run(own_name()) == "rota part busy"
-        await until_async(lambda: place.sql(OPEN.format("part")) == ["rota part shared"])
-    await until_async(lambda: not place.sql(OPEN.format("part")))
+        await until_async(lambda: user_store.sql(OPEN.format("part")) == ["rota part shared"])
+    await until_async(lambda: not user_store.sql(OPEN.format("part")))
 
 
 @on(POSTGRES)
-async def test_a_part_that_waits_for_a_lock_holds_up_no_other(place):
-    connections = NodeConnections(place.store, "shared")
+async def test_a_part_that_waits_for_a_lock_holds_up_no_other(user_store):
+    connections = NodeConnections(user_store.store, "shared")
     async with connections.tended():
-        with place.engine.begin() as gate:
+        with user_store.engine.begin() as gate:
             gate.exec_driver_sql("select pg_advisory_xact_lock(1)")
             waiting = asyncio.create_task(
                 connections.connection("waiting").run(own_name("select pg_advisory_xact_lock(1)"))
@@ -222,22 +226,22 @@ async def test_a_busy_part_keeps_sharing_if_the_server_refuses_its_connection(fe
 
 
 @on(POSTGRES)
-def test_the_server_frees_the_sessions_of_a_node_that_a_proxy_has_lost(place, few, monkeypatch):
+def test_the_server_frees_the_sessions_of_a_node_that_a_proxy_has_lost(user_store, few, monkeypatch):
     monkeypatch.setattr(session, "FORGOTTEN_SECONDS", 1)
     store = open_store(few)
     with closing(store.connection("heartbeat")) as lost, closing(store.connection("client")) as client:
         assert (lost.run(own_name()), client.run(own_name())) == ("rota heartbeat", "rota client")
-        until(lambda: not place.sql(OPEN.format("heartbeat")))
-        assert (len(place.sql(OPEN.format("client"))) > 0, lost.run(own_name())) == (True, "rota heartbeat")
+        until(lambda: not user_store.sql(OPEN.format("heartbeat")))
+        assert (len(user_store.sql(OPEN.format("client"))) > 0, lost.run(own_name())) == (True, "rota heartbeat")
 
 
 @on(POSTGRES)
-async def test_explain_names_the_limit_for_a_running_run(place, worker):
+async def test_explain_names_the_limit_for_a_running_run(user_store, worker):
     (ctx,) = worker.begin()
-    with Client(place.store) as client:
+    with Client(user_store.store) as client:
         assert "connection" not in client.explain(ctx.job_id)[0].text
         (run,) = client.get(ctx.job_id).runs
-        client.run(place.store.beat(run["owner"], {"causes": {"connection_limit": "too many connections"}}))
+        client.run(user_store.store.beat(run["owner"], {"causes": {"connection_limit": "too many connections"}}))
         assert "may be waiting for a connection" in client.explain(ctx.job_id)[0].text
 
 
@@ -253,17 +257,17 @@ def failures(checks):
 
 
 @on_servers
-def test_doctor_says_that_the_store_is_out_of_connections(place, few, taken):
-    checks = doctor(few, "store" if place.store.dialect == "postgresql" else "")
+def test_doctor_says_that_the_store_is_out_of_connections(user_store, few, taken):
+    checks = doctor(few, "store" if user_store.store.dialect == "postgresql" else "")
     assert failures(checks) == ["store"]
     assert checks["store"].text.startswith("the store is out of connections: ")
 
 
 @on(POSTGRES)
-def test_doctor_compares_the_need_of_the_nodes_with_the_limit(place, few):
-    node = place.cluster.join("worker")
-    place.cluster.run(place.store.beat(node, {"connections": 23}))
-    place.cluster.close()
+def test_doctor_compares_the_need_of_the_nodes_with_the_limit(user_store, few):
+    node = user_store.cluster.join("worker")
+    user_store.cluster.run(user_store.store.beat(node, {"connections": 23}))
+    user_store.cluster.close()
     check = until(lambda: (found := doctor(few)["connections"]).figures["used"] == 0 and found)
     assert (check.state, check.figures) == ("warning", {"limit": LIMIT, "used": 0, "rota": 0, "need": 23})
     assert "1 live process needs up to 23" in check.text
@@ -271,14 +275,14 @@ def test_doctor_compares_the_need_of_the_nodes_with_the_limit(place, few):
 
 
 @on(POSTGRES)
-def test_doctor_sees_the_limit_of_the_workers_role_from_another_one(place, few):
+def test_doctor_sees_the_limit_of_the_workers_role_from_another_one(user_store, few):
     with (
         closing(open_store(few).connection("shared")) as worker,
-        closing(place.store.connection("shared")) as scheduler,
+        closing(user_store.store.connection("shared")) as scheduler,
     ):
         worker.run(own_name())
         scheduler.run(own_name())
-        assert doctor(place.url)["connections"].text.startswith("the connection limit of role few_")
+        assert doctor(user_store.url)["connections"].text.startswith("the connection limit of role few_")
 
 
 def is_read_only(url):
@@ -287,23 +291,23 @@ def is_read_only(url):
 
 
 @on(POSTGRES)
-def test_doctor_names_a_read_only_database_in_place_of_the_missing_nodes(place):
-    database = sa.make_url(place.url).database
-    place.cluster.sql(f"alter database {database} set default_transaction_read_only = on")
-    checks = doctor(place.url, "store")
+def test_doctor_names_a_read_only_database_in_place_of_the_missing_nodes(user_store):
+    database = sa.make_url(user_store.url).database
+    user_store.cluster.sql(f"alter database {database} set default_transaction_read_only = on")
+    checks = doctor(user_store.url, "store")
     assert failures(checks) == ["store"]
     assert "is read-only" in checks["store"].text
-    assert is_read_only(place.url)
-    place.cluster.sql(checks["store"].remedy.split("`")[1])
-    assert not is_read_only(place.url)
-    assert doctor(place.url)["store"].state == "ok"
+    assert is_read_only(user_store.url)
+    user_store.cluster.sql(checks["store"].remedy.split("`")[1])
+    assert not is_read_only(user_store.url)
+    assert doctor(user_store.url)["store"].state == "ok"
 
 
 @on(POSTGRES)
-def test_doctor_only_warns_if_its_own_role_is_read_only_and_nodes_work(place, few):
-    place.sql(f"alter role {sa.make_url(few).username} set default_transaction_read_only = on")
+def test_doctor_only_warns_if_its_own_role_is_read_only_and_nodes_work(user_store, few):
+    user_store.sql(f"alter role {sa.make_url(few).username} set default_transaction_read_only = on")
     assert doctor(few)["store"].state == "failed"
-    place.cluster.join("worker")
+    user_store.cluster.join("worker")
     assert doctor(few)["store"].state == "warning"
     assert not is_read_only(few)
 
@@ -323,8 +327,8 @@ def test_doctor_names_a_standby(make_postgres):
 
 
 @on(MARIADB)
-def test_doctor_names_a_read_only_mariadb(place):
-    checks = doctor(url := f"{place.url}?init_command=set session transaction read only")
+def test_doctor_names_a_read_only_mariadb(user_store):
+    checks = doctor(url := f"{user_store.url}?init_command=set session transaction read only")
     assert is_read_only(url)
     assert failures(checks) == ["store"]
     assert "is read-only" in checks["store"].text

@@ -64,11 +64,11 @@ def connected(url):
             engine.dispose()
 
 
-def outlast_checks(place, connection, asked, meanwhile=lambda: None):
+def outlast_checks(user_store, connection, asked, meanwhile=lambda: None):
     """Runs a statement that waits for a lock until the watchdog has asked about it three times."""
-    place.sql("insert into charge values (1, 0)")
+    user_store.sql("insert into charge values (1, 0)")
     with ThreadPoolExecutor(1) as thread:
-        with place.engine.begin() as other:
+        with user_store.engine.begin() as other:
             other.exec_driver_sql("update charge set cents = 1")
             meanwhile()
             waiting = thread.submit(connection.exec_driver_sql, "update charge set cents = 2")
@@ -86,11 +86,13 @@ def with_database(url, like):
 
 
 @pytest.mark.tier("long")
-@pytest.mark.parametrize(("place", "other"), [("postgres", "primary"), ("mariadb", "mariadb")], indirect=["place"])
-def test_a_check_that_reaches_another_server_cuts_nothing(place, other, own_servers, monkeypatch, caplog):
-    elsewhere, asked = with_database(own_servers(other).url, place.url), count_questions(monkeypatch)
-    with Tunnel(place.url) as tunnel, connected(tunnel.url) as (_, connection):
-        outlast_checks(place, connection, asked, lambda: tunnel.lead_to(elsewhere))
+@pytest.mark.parametrize(
+    ("user_store", "other"), [("postgres", "primary"), ("mariadb", "mariadb")], indirect=["user_store"]
+)
+def test_a_check_that_reaches_another_server_cuts_nothing(user_store, other, own_servers, monkeypatch, caplog):
+    elsewhere, asked = with_database(own_servers(other).url, user_store.url), count_questions(monkeypatch)
+    with Tunnel(user_store.url) as tunnel, connected(tunnel.url) as (_, connection):
+        outlast_checks(user_store, connection, asked, lambda: tunnel.lead_to(elsewhere))
     assert findings(caplog) == []
     assert {str(wait.failure) for _, waits in asked for _, wait in waits} == {"another server answers at its address"}
 
@@ -137,8 +139,8 @@ def test_a_connection_that_is_silent_since_a_restart_gets_the_shorter_deadline(n
 
 @on(POSTGRES)
 @pytest.mark.parametrize("mode", ["session", "transaction"])
-def test_a_session_that_a_pooler_has_given_to_another_program_is_not_ended(place, make_pgbouncer, mode):
-    pooler = make_pgbouncer(store=place.url, pool=4, mode=mode)
+def test_a_session_that_a_pooler_has_given_to_another_program_is_not_ended(user_store, make_pgbouncer, mode):
+    pooler = make_pgbouncer(store=user_store.url, pool=4, mode=mode)
     with connected(pooler.url) as (store, connection), store.forbid_commit(connection):
         driver = connection.connection.driver_connection
         remembered = [driver.watch.session, *[driver.backend] * (mode == "session")]
@@ -154,10 +156,10 @@ def test_a_session_that_a_pooler_has_given_to_another_program_is_not_ended(place
 
 @pytest.mark.tier("long")
 @on_servers
-def test_logins_that_hang_cut_nothing_while_another_connection_works(place, monkeypatch, caplog):
+def test_logins_that_hang_cut_nothing_while_another_connection_works(user_store, monkeypatch, caplog):
     asked, stop = count_questions(monkeypatch), threading.Event()
     with (
-        Tunnel(place.url) as tunnel,
+        Tunnel(user_store.url) as tunnel,
         connected(f"{tunnel.url}?connect_timeout=2") as (store, connection),
         closing(store.connection("heartbeat")) as heartbeat,
     ):
@@ -167,7 +169,7 @@ def test_logins_that_hang_cut_nothing_while_another_connection_works(place, monk
         )
         beating.start()
         try:
-            outlast_checks(place, connection, asked, tunnel.logins.clear)
+            outlast_checks(user_store, connection, asked, tunnel.logins.clear)
         finally:
             stop.set()
             beating.join()
@@ -175,9 +177,9 @@ def test_logins_that_hang_cut_nothing_while_another_connection_works(place, monk
 
 
 @on_servers
-def test_a_check_waits_for_its_login_as_long_as_the_url_allows(place, monkeypatch):
+def test_a_check_waits_for_its_login_as_long_as_the_url_allows(user_store, monkeypatch):
     monkeypatch.setattr("rota.sched.store.sql.connection.CONNECT_SECONDS", 1)
-    with Tunnel(place.url) as tunnel, connected(f"{tunnel.url}?connect_timeout={BOUND:.0f}") as (_, connection):
+    with Tunnel(user_store.url) as tunnel, connected(f"{tunnel.url}?connect_timeout={BOUND:.0f}") as (_, connection):
         watch = getattr(connection.connection, "driver_connection", None).watch
         tunnel.logins.clear()
         threading.Timer(watchdog.ANSWER_SECONDS + 0.5, tunnel.logins.set).start()
@@ -187,15 +189,15 @@ def test_a_check_waits_for_its_login_as_long_as_the_url_allows(place, monkeypatc
 @pytest.mark.tier("long")
 @on_servers
 @FORMS
-async def test_a_request_that_a_tunnel_still_holds_is_not_cut_off(place, form, monkeypatch, caplog):
+async def test_a_request_that_a_tunnel_still_holds_is_not_cut_off(user_store, form, monkeypatch, caplog):
     asked = count_questions(monkeypatch)
-    with Tunnel(place.url) as tunnel, closing(open_store(tunnel.url)) as store:
-        worker = Worker(type("Place", (), {"cluster": place.cluster, "store": store}))
+    with Tunnel(user_store.url) as tunnel, closing(open_store(tunnel.url)) as store:
+        worker = Worker(type("Place", (), {"cluster": user_store.cluster, "store": store}))
         (ctx,) = worker.begin()
         tunnel.rate = 100_000
         await in_block(ctx, form, f"insert into charge values (1, length('{'x' * 300_000}'))")
         await worker.pools.close()  # after the tunnel has gone, aiomysql would leave its socket open
-    assert (place.sql("select cents from charge"), findings(caplog)) == ([300_000], [])
+    assert (user_store.sql("select cents from charge"), findings(caplog)) == ([300_000], [])
     assert asked
 
 

@@ -23,7 +23,7 @@ from tests.store.writes.test_writes import ADD, INSERT, Worker, returns
 from tests.waiting import until, until_async
 
 on_each_way = pytest.mark.parametrize(
-    ("place", "pooler"), [("postgres", False), ("postgres", True), ("mariadb", False)], indirect=["place"]
+    ("user_store", "pooler"), [("postgres", False), ("postgres", True), ("mariadb", False)], indirect=["user_store"]
 )
 FORMS = pytest.mark.parametrize("form", ["sync", "async"])
 
@@ -41,8 +41,8 @@ def pooler():
 
 
 @pytest.fixture
-def relay(place, pooler, make_pgbouncer):
-    with Silencer(make_pgbouncer(store=place.url).url if pooler else place.url) as found:
+def relay(user_store, pooler, make_pgbouncer):
+    with Silencer(make_pgbouncer(store=user_store.url).url if pooler else user_store.url) as found:
         yield found
 
 
@@ -53,9 +53,9 @@ def store(relay):
 
 
 @pytest.fixture
-def worker(place, store):
+def worker(user_store, store):
     """A worker whose handlers reach the store through the relay."""
-    return Worker(SimpleNamespace(cluster=place.cluster, store=store))
+    return Worker(SimpleNamespace(cluster=user_store.cluster, store=store))
 
 
 async def in_block(ctx, form, *steps):
@@ -92,22 +92,24 @@ def count_questions(monkeypatch):
 @pytest.mark.tier("long")
 @on_each_way
 @pytest.mark.parametrize("server_too", [False, True])
-async def test_writes_commit_over_a_new_connection(place, relay, worker, server_too, caplog):
+async def test_writes_commit_over_a_new_connection(user_store, relay, worker, server_too, caplog):
     first, second = worker.begin(2)
     first.write(INSERT, {"id": 1})
     await worker.commit([first])
     lost = relay.silence(server_too=server_too)
     second.write(INSERT, {"id": 2})
     await worker.commit([second])
-    assert (place.charges(), worker.errors) == ([1, 2], {})
+    assert (user_store.charges(), worker.errors) == ([1, 2], {})
     assert sum("'rota writes'" in line for line in findings(caplog)) == 1
     assert "silent_connection" in watchdog.problems()
     assert any(each.closed for each in lost)
 
 
 @on(POSTGRES)
-async def test_writes_commit_once_if_their_connection_falls_silent_in_the_middle(place, relay, worker, monkeypatch):
-    place.sql("insert into charge values (1, 0)")
+async def test_writes_commit_once_if_their_connection_falls_silent_in_the_middle(
+    user_store, relay, worker, monkeypatch
+):
+    user_store.sql("insert into charge values (1, 0)")
     execute, lost = worker.pools.store.execute_writes, []
 
     def silence_first(*args):
@@ -118,64 +120,64 @@ async def test_writes_commit_once_if_their_connection_falls_silent_in_the_middle
     (ctx,) = worker.begin()
     ctx.write(ADD, {"id": 1})
     await worker.commit([ctx])
-    assert (place.sql("select cents from charge"), worker.states([ctx])) == ([1], ["succeeded"])
+    assert (user_store.sql("select cents from charge"), worker.states([ctx])) == ([1], ["succeeded"])
 
 
 @pytest.mark.tier("long")
 @on_each_way
 @FORMS
-async def test_a_silent_transaction_spends_no_attempt_and_keeps_no_lock(place, relay, worker, form):
-    place.sql("insert into charge values (1, 0)")
+async def test_a_silent_transaction_spends_no_attempt_and_keeps_no_lock(user_store, relay, worker, form):
+    user_store.sql("insert into charge values (1, 0)")
     first, second = worker.begin(2)
     add = "update charge set cents = cents + 1"
     with pytest.raises(Unreachable) as raised:
         await in_block(first, form, add, lambda: relay.silence(server_too=True), add)
     assert judge(first._attempt, None, raised.value, 0.0).kind == "snooze"
     await in_block(second, form, add)
-    assert place.sql("select cents from charge") == [1]
+    assert user_store.sql("select cents from charge") == [1]
 
 
 @pytest.mark.tier("long")
 @on_each_way
 @FORMS
-async def test_a_transaction_begins_on_a_new_connection_if_the_pool_has_a_silent_one(place, relay, worker, form):
+async def test_a_transaction_begins_on_a_new_connection_if_the_pool_has_a_silent_one(user_store, relay, worker, form):
     first, second = worker.begin(2)
     await in_block(first, form, "insert into charge values (1, 0)")
-    relay.silence("rota handlers" if place.store.dialect == "postgresql" else "")
+    relay.silence("rota handlers" if user_store.store.dialect == "postgresql" else "")
     await in_block(second, form, "insert into charge values (2, 0)")
-    assert place.charges() == [1, 2]
+    assert user_store.charges() == [1, 2]
 
 
 @pytest.mark.tier("long")
 @on_each_way
 @FORMS
-async def test_a_long_statement_is_not_cut_off(place, worker, form, monkeypatch, caplog):
-    place.sql("insert into charge values (1, 0)")
+async def test_a_long_statement_is_not_cut_off(user_store, worker, form, monkeypatch, caplog):
+    user_store.sql("insert into charge values (1, 0)")
     (ctx,), asked = worker.begin(), count_questions(monkeypatch)
-    with place.engine.begin() as other:
+    with user_store.engine.begin() as other:
         other.execute(sa.text(ADD), {"id": 1})
         block = asyncio.create_task(in_block(ctx, form, "update charge set cents = cents + 1"))
         await until_async(lambda: len(asked) >= 4 or block.done(), "several questions")
     await block
-    assert (place.sql("select cents from charge"), findings(caplog)) == ([2], [])
+    assert (user_store.sql("select cents from charge"), findings(caplog)) == ([2], [])
 
 
-@pytest.mark.parametrize(("place", "pooler"), [("postgres", True)], indirect=["place"])
-def test_a_migration_behind_a_pooler_is_not_cut_off(place, store, monkeypatch, caplog):
+@pytest.mark.parametrize(("user_store", "pooler"), [("postgres", True)], indirect=["user_store"])
+def test_a_migration_behind_a_pooler_is_not_cut_off(user_store, store, monkeypatch, caplog):
     asked = count_questions(monkeypatch)
 
     def slow(_):
         while len(asked) < 3:
             yield "select pg_sleep(2)"
 
-    place.sql("update rota.migration set functions = null")
+    user_store.sql("update rota.migration set functions = null")
     monkeypatch.setattr("rota.sched.store.postgres.migrate.functions", slow)
     assert store.migrate()
     assert findings(caplog) == []
 
 
 @on_each_way
-def test_a_client_sends_its_request_again_on_a_new_connection(place, relay):
+def test_a_client_sends_its_request_again_on_a_new_connection(user_store, relay):
     with Client.open(relay.url) as client:
         client.status()
         relay.silence(server_too=True)
@@ -205,13 +207,13 @@ async def test_a_login_ends_if_the_server_is_silent(relay, worker, form, monkeyp
 
 
 @on(POSTGRES)
-def test_the_watchdog_borrows_a_connection_if_the_server_refuses_a_new_one(place, relay):
+def test_the_watchdog_borrows_a_connection_if_the_server_refuses_a_new_one(user_store, relay):
     role = f"few_{uuid.uuid4().hex[:8]}"
-    place.sql(f"create role {role} login password 'secret' connection limit 2")
+    user_store.sql(f"create role {role} login password 'secret' connection limit 2")
     store = open_store(sa.make_url(relay.url).set(username=role, password="secret").render_as_string(False))
     engine = store.engine("writes", 1)
     with ExitStack() as stack:
-        stack.callback(place.sql, f"drop role {role}")
+        stack.callback(user_store.sql, f"drop role {role}")
         stack.callback(engine.dispose)
         stack.enter_context(closing(heartbeat := store.connection("heartbeat"))).run(ping())
         with engine.connect() as connection:
@@ -219,12 +221,12 @@ def test_the_watchdog_borrows_a_connection_if_the_server_refuses_a_new_one(place
             with pytest.raises(sa.exc.OperationalError, match="got no answer"):
                 connection.exec_driver_sql("select 1")
         sessions = f"select application_name from pg_stat_activity where usename = '{role}'"
-        until(lambda: place.sql(sessions) == ["rota heartbeat"], "the end of the lost session")
+        until(lambda: user_store.sql(sessions) == ["rota heartbeat"], "the end of the lost session")
         heartbeat.run(ping())
 
 
 @on(POSTGRES)
-async def test_subscriptions_share_a_connection_and_hear_again_after_it_fell_silent(place, relay, store):
+async def test_subscriptions_share_a_connection_and_hear_again_after_it_fell_silent(user_store, relay, store):
     heard, states = {"a": [], "b": []}, {"a": [], "b": []}
     tasks = [
         asyncio.create_task(store.listener.listen(Subscription([name], heard[name].append, states[name].append)))
@@ -233,7 +235,7 @@ async def test_subscriptions_share_a_connection_and_hear_again_after_it_fell_sil
     await until_async(lambda: all(each[-1:] == [True] for each in states.values()))
     assert len(relay.silence("rota listen", server_too=True)) == 1
     await until_async(lambda: all(each[-2:] == [False, True] for each in states.values()))
-    place.sql("notify a, 'first'; notify b, 'second'")
+    user_store.sql("notify a, 'first'; notify b, 'second'")
     await until_async(lambda: heard == {"a": ["first"], "b": ["second"]})
     for task in tasks:
         task.cancel()

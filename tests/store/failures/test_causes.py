@@ -39,12 +39,12 @@ def kill(cluster, reasons):
 
 
 @on_every_store
-def test_each_cause_selects_exactly_its_runs(place):
+def test_each_cause_selects_exactly_its_runs(user_store):
     groups = [[text.format(each) for each in values] for text, *values in ALIKE] + [[each] for each in DIFFERENT]
     groups.append(["GET /a"])  # earlier releases print its cause for the next one, too
     groups.append([f"GET /{'7' * 300} was refused"])
-    kill(place.cluster, [reason for group in groups for reason in group])
-    with Client.open(place.url) as client:
+    kill(user_store.cluster, [reason for group in groups for reason in group])
+    with Client.open(user_store.url) as client:
         rows = list(client.causes())
         found = [sorted(run["reason"] for run in client.dead(cause=row["cause"])) for row in rows]
         assert sorted(found) == sorted(map(sorted, groups))
@@ -52,10 +52,10 @@ def test_each_cause_selects_exactly_its_runs(place):
 
 
 @on_every_store
-def test_a_cause_of_an_earlier_release_selects_its_runs(place):
+def test_a_cause_of_an_earlier_release_selects_its_runs(user_store):
     long = "order 7 " + "is late " * 40
-    kill(place.cluster, ["order 7 failed at a.example.com", "order 8 failed at b.example.com", long])
-    with Client.open(place.url) as client:
+    kill(user_store.cluster, ["order 7 failed at a.example.com", "order 8 failed at b.example.com", long])
+    with Client.open(user_store.url) as client:
         assert len(list(client.dead(cause="order #  failed at a.example.com"))) == 1
         assert len(client.redrive(cause="order # failed at b.example.com")) == 1
         assert len(client.discard(cause=long[:200].replace("7", "#"))) == 1
@@ -63,13 +63,13 @@ def test_a_cause_of_an_earlier_release_selects_its_runs(place):
 
 @on(POSTGRES)
 @pytest.mark.parametrize("seed", range(3))
-def test_postgres_and_python_agree(place, seed):
+def test_postgres_and_python_agree(user_store, seed):
     chance = random.Random(seed)
     parts = [*"     ..//\\\\''\"\"@:_(),=#%-7aAfZéß\u0663🙂\n\t\u00a0\u200b", "host", "Host:", " name", "server", " at"]
     parts += [" id", "ID ", "com", "COM", "abcd", "FF:", "C:\\", "localhost", "x" * 90, "hostname: ", "resolve"]
     parts += ["Connection to ", " timed out"]
     reasons = ["".join(chance.choices(parts, k=chance.choice([2, 5, 12, 30, 30, 400]))) for _ in range(1500)]
-    with place.engine.connect() as connection:
+    with user_store.engine.connect() as connection:
         found = connection.exec_driver_sql(f"select reason, {CAUSE} from unnest(%s::text[]) reason", (reasons,)).all()
     assert len(found) == len(reasons)
     for reason, cause in found:

@@ -15,8 +15,8 @@ pytestmark = pytest.mark.tier("core")
 
 
 @on_every_store
-def test_a_redrive_changes_one_argument_or_warns_of_those_that_it_drops(place, monkeypatch):
-    cluster = place.cluster
+def test_a_redrive_changes_one_argument_or_warns_of_those_that_it_drops(user_store, monkeypatch):
+    cluster = user_store.cluster
     scheduler, worker = cluster.join(), cluster.join("worker")
 
     def die():

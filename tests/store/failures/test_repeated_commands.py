@@ -20,16 +20,16 @@ pytestmark = on_every_store
 
 
 @pytest.fixture
-def client(place):
-    with Client.open(place.url) as client:
+def client(user_store):
+    with Client.open(user_store.url) as client:
         client.run(client.store.access(allow=[Right("ann", "redrive"), Right("ann", "change")]))
         yield client
 
 
 @pytest.fixture
-def kill(place):
+def kill(user_store):
     """Submits some jobs, lets all due runs die, and returns them."""
-    cluster = place.cluster
+    cluster = user_store.cluster
     scheduler, worker = cluster.join(), cluster.join("worker")
 
     def kill(new=0):
@@ -75,9 +75,9 @@ def test_another_id_sender_or_body_makes_another_redrive(client, kill):
         assert send(client, **{"body": body} | other)["runs"] == kill() == runs
 
 
-def test_concurrent_copies_of_a_redrive_share_its_limit(place, client, kill):
+def test_concurrent_copies_of_a_redrive_share_its_limit(user_store, client, kill):
     def copy(_):
-        with Client.open(place.url) as own:
+        with Client.open(user_store.url) as own:
             return send(own, {"all": True, "limit": 2})
 
     kill(5)

@@ -10,8 +10,8 @@ pytestmark = pytest.mark.tier("core")
 
 @on_every_store
 @pytest.mark.parametrize("losses", [1, 2])
-def test_a_suspect_keeps_its_message_until_its_turn(place, losses):
-    cluster = place.cluster
+def test_a_suspect_keeps_its_message_until_its_turn(user_store, losses):
+    cluster = user_store.cluster
     scheduler, worker, dispatch, _ = cluster.started()
     for n in range(losses):
         if n:

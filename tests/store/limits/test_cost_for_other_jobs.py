@@ -78,8 +78,8 @@ def test_a_portion_of_new_gates_reads_no_other_held_runs(cluster):
 
 
 @on_every_store
-def test_the_figures_of_members_come_without_the_status(place):
-    cluster = place.cluster
+def test_the_figures_of_members_come_without_the_status(user_store):
+    cluster = user_store.cluster
     live, left = cluster.join("worker"), cluster.join("worker")
     cluster.run(cluster.store.beat(live, {"run_s": {"mail": 0.5}}))
     cluster.run(cluster.store.leave(left, {"run_s": {"mail": 9.0}}))

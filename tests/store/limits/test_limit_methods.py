@@ -14,8 +14,8 @@ SEND = Call("send", {}, "mail")
 
 
 @pytest.fixture
-def client(place):
-    with closing(Client(place.store, "ann")) as client:
+def client(user_store):
+    with closing(Client(user_store.store, "ann")) as client:
         yield client
 
 
@@ -23,13 +23,13 @@ def states(client):
     return {row["name"]: (row["rules"], row["paused"]) for row in client.limits()}
 
 
-def started(place, scheduler, worker):
-    return [run.key.job_id for run in place.cluster.begin(worker, *place.cluster.claim(scheduler))]
+def started(user_store, scheduler, worker):
+    return [run.key.job_id for run in user_store.cluster.begin(worker, *user_store.cluster.claim(scheduler))]
 
 
 @on_every_store
-async def test_a_client_does_all_that_the_command_does(place):
-    async with AsyncClient(place.store, "ann") as client:
+async def test_a_client_does_all_that_the_command_does(user_store):
+    async with AsyncClient(user_store.store, "ann") as client:
         await client.submit(SEND, after("1h"))
         await client.set_limit("queue:mail", running=2, rate="10/s")
         await client.set_limit("queue:mail", key="acme", weight=3)
@@ -53,9 +53,9 @@ async def test_a_client_does_all_that_the_command_does(place):
 
 
 @on_every_store
-def test_a_limit_applies_to_the_jobs_of_its_transaction_if_and_only_if_that_commits(place, client):
-    scheduler, worker = place.cluster.join(), place.cluster.join("worker")
-    with place.engine.connect() as connection:
+def test_a_limit_applies_to_the_jobs_of_its_transaction_if_and_only_if_that_commits(user_store, client):
+    scheduler, worker = user_store.cluster.join(), user_store.cluster.join("worker")
+    with user_store.engine.connect() as connection:
         client.set_limit("tenant:acme", rate="1/h", connection=connection)
         client.pause_limit("tenant:acme", connection=connection)
         connection.rollback()
@@ -65,45 +65,45 @@ def test_a_limit_applies_to_the_jobs_of_its_transaction_if_and_only_if_that_comm
             client.unset_limit("tenant:acme", connection=connection)
         client.set_limit("tenant:acme", running=2, connection=connection)
         connection.commit()
-    assert len(started(place, scheduler, worker)) == 2
+    assert len(started(user_store, scheduler, worker)) == 2
 
 
 @on_every_store
 @pytest.mark.parametrize("what", ["", "_queue", "_limit"])
-def test_a_pause_and_a_resume_take_effect_with_the_commit(place, client, what):
-    scheduler, worker = place.cluster.join(), place.cluster.join("worker")
+def test_a_pause_and_a_resume_take_effect_with_the_commit(user_store, client, what):
+    scheduler, worker = user_store.cluster.join(), user_store.cluster.join("worker")
     job = client.submit(SEND, tenant="acme")
-    published = place.cluster.claim(scheduler)
+    published = user_store.cluster.claim(scheduler)
     target = {"": job, "_queue": "mail", "_limit": "tenant:acme"}[what]
     pause, resume = getattr(client, f"pause{what}"), getattr(client, f"resume{what}")
-    with place.engine.connect() as connection:
+    with user_store.engine.connect() as connection:
         pause(target, connection=connection)
         connection.commit()
-        assert place.cluster.begin(worker, *published) == []
+        assert user_store.cluster.begin(worker, *published) == []
         resume(target, connection=connection)
         connection.rollback()
-        assert started(place, scheduler, worker) == []
+        assert started(user_store, scheduler, worker) == []
         resume(target, connection=connection)
         connection.commit()
-    assert started(place, scheduler, worker) == [job.id]
+    assert started(user_store, scheduler, worker) == [job.id]
 
 
 @on_every_store
-def test_a_pause_reaches_the_members_only_if_its_transaction_commits(place, client):
-    scheduler, worker = place.cluster.join(), place.cluster.join("worker")
+def test_a_pause_reaches_the_members_only_if_its_transaction_commits(user_store, client):
+    scheduler, worker = user_store.cluster.join(), user_store.cluster.join("worker")
     kept, paused = (client.submit(SEND, needs=[SEND]) for _ in range(2))
-    with place.engine.connect() as connection:
+    with user_store.engine.connect() as connection:
         client.pause(kept, connection=connection)
         connection.rollback()
         assert client.pause(paused, connection=connection).members == 1
         connection.commit()
-    assert started(place, scheduler, worker) == [member.job_id for member in client.members(kept)]
+    assert started(user_store, scheduler, worker) == [member.job_id for member in client.members(kept)]
 
 
 @on(MARIADB)
-def test_a_change_keeps_what_others_have_changed_since_the_snapshot(place, client):
+def test_a_change_keeps_what_others_have_changed_since_the_snapshot(user_store, client):
     client.set_limit("tenant:acme", running=1)
-    with place.engine.begin() as connection:
+    with user_store.engine.begin() as connection:
         connection.execute(sa.text("select * from charge"))
         client.set_limit("tenant:acme", rate="10/s")
         client.pause_limit("tenant:acme")
@@ -116,21 +116,21 @@ def test_a_change_keeps_what_others_have_changed_since_the_snapshot(place, clien
 
 @on(MARIADB)
 @pytest.mark.parametrize("what", ["", "_queue", "_limit"])
-def test_a_pause_holds_a_job_that_was_claimed_since_the_snapshot(place, client, what):
-    scheduler, worker = place.cluster.join(), place.cluster.join("worker")
+def test_a_pause_holds_a_job_that_was_claimed_since_the_snapshot(user_store, client, what):
+    scheduler, worker = user_store.cluster.join(), user_store.cluster.join("worker")
     job = client.submit(SEND, tenant="acme")
-    with place.engine.begin() as connection:
+    with user_store.engine.begin() as connection:
         connection.execute(sa.text("select * from charge"))
-        published = place.cluster.claim(scheduler)
+        published = user_store.cluster.claim(scheduler)
         getattr(client, f"pause{what}")(
             {"": job, "_queue": "mail", "_limit": "tenant:acme"}[what], connection=connection
         )
-    assert place.cluster.begin(worker, *published) == []
+    assert user_store.cluster.begin(worker, *published) == []
 
 
 @on_servers
-def test_an_open_change_of_a_limit_holds_up_no_submit(place, client):
+def test_an_open_change_of_a_limit_holds_up_no_submit(user_store, client):
     client.submit(SEND)
-    with ThreadPoolExecutor(1) as thread, place.engine.connect() as connection:
+    with ThreadPoolExecutor(1) as thread, user_store.engine.connect() as connection:
         client.set_limit("tenant:acme", running=1, connection=connection)
         assert not thread.submit(client.submit, SEND, tenant="acme").result(BOUND).duplicate

@@ -15,9 +15,9 @@ WORKING = cron("* * * * *", calendar="works")
 
 
 @pytest.fixture
-def way(place):
-    with closing(Client(place.cluster.store, "ann")) as client:
-        yield Way(place.cluster, client)
+def way(user_store):
+    with closing(Client(user_store.cluster.store, "ann")) as client:
+        yield Way(user_store.cluster, client)
 
 
 def close_the_works(client):

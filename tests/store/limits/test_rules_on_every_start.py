@@ -43,9 +43,9 @@ class Way:
 
 
 @pytest.fixture
-def way(place):
-    with closing(Client(place.cluster.store, "ann")) as client:
-        yield Way(place.cluster, client)
+def way(user_store):
+    with closing(Client(user_store.cluster.store, "ann")) as client:
+        yield Way(user_store.cluster, client)
 
 
 @pytest.mark.tier("core")
@@ -169,9 +169,9 @@ def report(gate, node, figures):
 
 @pytest.mark.tier("core")
 @on_every_store
-def test_a_queue_without_workers_gives_its_slots_back_until_it_has_one(place, monkeypatch):
+def test_a_queue_without_workers_gives_its_slots_back_until_it_has_one(user_store, monkeypatch):
     monkeypatch.setattr(shared_queues, "FRESH", timedelta())
-    cluster = place.cluster
+    cluster = user_store.cluster
     cluster.queues = ["mail", "other"]
     gate = _Gate(cluster, Limit("imports", running=2))
     cluster.submit(*(cluster.job(queue="other") for _ in range(5)))
@@ -190,8 +190,8 @@ def test_a_queue_without_workers_gives_its_slots_back_until_it_has_one(place, mo
 
 
 @on_every_store
-def test_the_status_reports_a_queue_without_workers_whose_runs_are_all_held(place):
-    cluster = place.cluster
+def test_the_status_reports_a_queue_without_workers_whose_runs_are_all_held(user_store):
+    cluster = user_store.cluster
     gate = _Gate(cluster, Limit("imports", running=1))
     gate.change(PauseLimit("imports", None, "me"))
     cluster.submit(job := cluster.job())
@@ -209,9 +209,9 @@ def test_the_status_reports_a_queue_without_workers_whose_runs_are_all_held(plac
 
 
 @on_every_store
-def test_a_queue_without_workers_gives_a_tenants_slot_to_a_run_that_is_not_first_in_its_line(place, monkeypatch):
+def test_a_queue_without_workers_gives_a_tenants_slot_to_a_run_that_is_not_first_in_its_line(user_store, monkeypatch):
     monkeypatch.setattr(shared_queues, "FRESH", timedelta())
-    cluster = place.cluster
+    cluster = user_store.cluster
     cluster.queues = ["mail", "other"]
     gate = _Gate(cluster)
     for change in (*(SetLimit(f"tenant:{name}", running=1) for name in "ab"), PauseLimit("tenant:a", None, "me")):
@@ -225,8 +225,8 @@ def test_a_queue_without_workers_gives_a_tenants_slot_to_a_run_that_is_not_first
 
 @pytest.mark.tier("core")
 @on_every_store
-def test_under_a_shared_limit_queues_get_their_turns_by_weight(place):
-    cluster = place.cluster
+def test_under_a_shared_limit_queues_get_their_turns_by_weight(user_store):
+    cluster = user_store.cluster
     cluster.queues = ["mail", "other"]
     gate = _Gate(cluster, Limit("imports", running=5))
     report(gate, gate.worker, {"weights": {"other": 10**12}})
@@ -240,8 +240,8 @@ def test_under_a_shared_limit_queues_get_their_turns_by_weight(place):
 
 @pytest.mark.tier("core")
 @on_every_store
-def test_a_rate_counts_from_the_start_of_a_run_that_has_waited_for_its_worker(place):
-    cluster = place.cluster
+def test_a_rate_counts_from_the_start_of_a_run_that_has_waited_for_its_worker(user_store):
+    cluster = user_store.cluster
     gate = _Gate(cluster, Limit("imports", rate="1/h"))
     cluster.submit(cluster.job(), cluster.job())
     (first,) = gate.claim()
@@ -255,8 +255,8 @@ def test_a_rate_counts_from_the_start_of_a_run_that_has_waited_for_its_worker(pl
 
 
 @on_every_store
-def test_a_run_that_was_not_held_yet_waits_for_the_real_start_before_it(place):
-    cluster = place.cluster
+def test_a_run_that_was_not_held_yet_waits_for_the_real_start_before_it(user_store):
+    cluster = user_store.cluster
     gate = _Gate(cluster, Limit("imports", rate="1/h"))
     cluster.submit(cluster.job())
     (first,) = gate.claim()
@@ -274,8 +274,8 @@ def test_a_run_that_was_not_held_yet_waits_for_the_real_start_before_it(place):
 
 
 @on_every_store
-def test_a_queue_without_workers_does_not_use_up_the_rate_of_another(place):
-    cluster = place.cluster
+def test_a_queue_without_workers_does_not_use_up_the_rate_of_another(user_store):
+    cluster = user_store.cluster
     cluster.queues = ["mail", "other"]
     gate = _Gate(cluster, Limit("imports", rate="1/h"))
     cluster.submit(cluster.job(queue="other"), cluster.job(queue="other"))
@@ -287,14 +287,14 @@ def test_a_queue_without_workers_does_not_use_up_the_rate_of_another(place):
 
 
 @on_every_store
-def test_a_run_that_is_a_moment_too_early_keeps_its_message(place, monkeypatch):
+def test_a_run_that_is_a_moment_too_early_keeps_its_message(user_store, monkeypatch):
     for store in ("postgres.runs", "sql"):
         monkeypatch.setattr(f"rota.sched.store.{store}.begin_and_end.MOMENT", 3600)
-    gate, published = two_that_have_waited(place.cluster)
-    (standing,) = place.cluster.begins(gate.worker, *published).refused.values()
+    gate, published = two_that_have_waited(user_store.cluster)
+    (standing,) = user_store.cluster.begins(gate.worker, *published).refused.values()
     assert (*standing[:3], standing.early) == ("waiting", published[1].dispatch, "send", True)
-    place.cluster.testbed.pass_time(standing.seconds)
-    assert len(place.cluster.begin(gate.worker, published[1])) == 1
+    user_store.cluster.testbed.pass_time(standing.seconds)
+    assert len(user_store.cluster.begin(gate.worker, published[1])) == 1
 
 
 def two_that_have_waited(cluster):
@@ -308,8 +308,8 @@ def two_that_have_waited(cluster):
 
 
 @on_every_store
-def test_the_runs_of_two_queues_that_have_waited_do_not_start_together(place):
-    cluster = place.cluster
+def test_the_runs_of_two_queues_that_have_waited_do_not_start_together(user_store):
+    cluster = user_store.cluster
     gate, published = two_that_have_waited(cluster)
     begins = cluster.begins(gate.worker, *published)
     assert [run.key.job_id for run in begins.begun] == [published[0].job_id]
@@ -332,8 +332,8 @@ def test_the_retry_of_a_run_in_a_paused_queue_waits_for_the_resume(way):
 
 
 @on_every_store
-def test_only_a_run_that_needs_a_slot_keeps_others_out(place):
-    cluster = place.cluster
+def test_only_a_run_that_needs_a_slot_keeps_others_out(user_store):
+    cluster = user_store.cluster
     gate = _Gate(cluster, Limit("imports", rate="100/s"))
     cluster.submit(cluster.job())
     (run,) = gate.begin()

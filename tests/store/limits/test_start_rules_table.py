@@ -120,11 +120,11 @@ class Cell:
     ("way", "once"),
     [*((way, False) for way in WAYS), *((way, True) for way in WAYS if way not in {"trigger", "backfill"})],
 )
-def test_a_run_starts_against_a_rule_only_if_its_way_skips_it(place, way, once):
+def test_a_run_starts_against_a_rule_only_if_its_way_skips_it(user_store, way, once):
     started, rules = set(), [rule for rule in get_args(Rule) if not (once and rule == "overlap")]
-    with closing(Client(place.cluster.store, "ann")) as client:
+    with closing(Client(user_store.cluster.store, "ann")) as client:
         for rule in (None, *sorted(rules, key="limits".__eq__)):  # the paused limit stays
-            cell = Cell(place.cluster, client, way, rule, once=once)
+            cell = Cell(user_store.cluster, client, way, rule, once=once)
             if cell.starts():
                 started.add(rule)
             elif rule == "pause":
@@ -144,9 +144,9 @@ def test_the_documentation_shows_the_table():
 
 
 @on_every_store
-def test_a_retry_keeps_its_time_through_a_pause_that_ends_before_it(place):
-    with closing(Client(place.cluster.store, "ann")) as client:
-        cell = Cell(place.cluster, client, "retry", None, once=True)
+def test_a_retry_keeps_its_time_through_a_pause_that_ends_before_it(user_store):
+    with closing(Client(user_store.cluster.store, "ann")) as client:
+        cell = Cell(user_store.cluster, client, "retry", None, once=True)
         assert (client.pause(cell.job).continues, client.resume(cell.job).changed) == (True, True)
         cell.end(cell.run, "retry", seconds=600.0)
         assert [client.pause(cell.job, reason=why).changed for why in ("wait", "again")] == [True, False]
@@ -154,15 +154,15 @@ def test_a_retry_keeps_its_time_through_a_pause_that_ends_before_it(place):
         assert (reason.code, reason.text.endswith(": wait."), client.get(cell.job).state) == ("paused", True, "paused")
         assert client.resume(cell.job).changed
         assert (cell.begin(), client.get(cell.job).state) == ([], "retrying")
-        place.cluster.testbed.pass_time(601)
+        user_store.cluster.testbed.pass_time(601)
         assert cell.begin()
 
 
 @on_every_store
 @pytest.mark.parametrize("way", ["retry", "redrive"])
-def test_the_pause_of_a_batch_reaches_a_member_that_has_begun(place, way):
-    with closing(Client(place.cluster.store, "ann")) as client:
-        cell = Cell(place.cluster, client, way, None, once=True)
+def test_the_pause_of_a_batch_reaches_a_member_that_has_begun(user_store, way):
+    with closing(Client(user_store.cluster.store, "ann")) as client:
+        cell = Cell(user_store.cluster, client, way, None, once=True)
         batch = client.submit(SEND, needs=[cell.job])
         if way == "redrive":
             assert client.redrive(members_of=batch).runs == [cell.run.key]
@@ -176,9 +176,9 @@ def test_the_pause_of_a_batch_reaches_a_member_that_has_begun(place, way):
 
 
 @on_every_store
-def test_a_replaced_job_stays_dead_and_its_explanation_says_so(place):
-    with closing(Client(place.cluster.store, "ann")) as client:
-        cell = Cell(place.cluster, client, "redrive", "key")
+def test_a_replaced_job_stays_dead_and_its_explanation_says_so(user_store):
+    with closing(Client(user_store.cluster.store, "ann")) as client:
+        cell = Cell(user_store.cluster, client, "redrive", "key")
         cell.lay_down_the_rule()
         done = client.redrive(cell.job)
         assert (done.runs, "has replaced it" in done.left[cell.run.key]) == ([], True)
@@ -188,21 +188,21 @@ def test_a_replaced_job_stays_dead_and_its_explanation_says_so(place):
 
 @on_every_store
 @pytest.mark.parametrize("rule", ["cancel", "key"])
-def test_an_explanation_promises_no_attempt_to_a_run_that_gets_none(place, rule):
-    with closing(Client(place.cluster.store, "ann")) as client:
-        cell = Cell(place.cluster, client, "lost worker", rule, once=True)
+def test_an_explanation_promises_no_attempt_to_a_run_that_gets_none(user_store, rule):
+    with closing(Client(user_store.cluster.store, "ann")) as client:
+        cell = Cell(user_store.cluster, client, "lost worker", rule, once=True)
         cell.lay_down_the_rule()
         assert "so it gets no further attempt" in client.explain(cell.job)[0].text
-        place.cluster.testbed.pass_time(3600)
+        user_store.cluster.testbed.pass_time(3600)
         texts = " ".join(reason.text for reason in client.explain(cell.job))
         assert ("no further attempt" in texts, "run it again" in texts) == (True, False)
 
 
 @on_every_store
-def test_an_explanation_names_the_failed_run_that_keeps_a_slot(place):
-    with closing(Client(place.cluster.store, "ann")) as client:
-        place.cluster.run(place.cluster.store.limits(SetLimit("queue:mail", running=1)))
-        cell = Cell(place.cluster, client, "retry", None, once=True)
+def test_an_explanation_names_the_failed_run_that_keeps_a_slot(user_store):
+    with closing(Client(user_store.cluster.store, "ann")) as client:
+        user_store.cluster.run(user_store.cluster.store.limits(SetLimit("queue:mail", running=1)))
+        cell = Cell(user_store.cluster, client, "retry", None, once=True)
         held = client.submit(SEND)
         cell.begin()
         assert [reason.code for reason in client.explain(held)].count("works_on") == 0
@@ -215,29 +215,29 @@ def test_an_explanation_names_the_failed_run_that_keeps_a_slot(place):
 
 @pytest.mark.tier("core")
 @on_every_store
-def test_a_replacement_that_commits_after_a_hand_back_stops_the_run(place):
-    with closing(Client(place.cluster.store, "ann")) as client:
-        cell = Cell(place.cluster, client, "hand-back", "key")
+def test_a_replacement_that_commits_after_a_hand_back_stops_the_run(user_store):
+    with closing(Client(user_store.cluster.store, "ann")) as client:
+        cell = Cell(user_store.cluster, client, "hand-back", "key")
         cell.take_the_way()
-        place.cluster.run(transaction()(place.cluster.store.note_replaced)(cell.job.id, cell.job.id))
+        user_store.cluster.run(transaction()(user_store.cluster.store.note_replaced)(cell.job.id, cell.job.id))
         assert (cell.begin(), client.get(cell.job).state) == ([], "cancelled")
 
 
 @on_every_store
-def test_the_paused_retry_of_a_job_with_a_limit_takes_no_slot(place):
-    with closing(Client(place.cluster.store, "ann")) as client:
-        place.cluster.run(place.cluster.store.limits(SetLimit("queue:mail", running=1)))
-        cell = Cell(place.cluster, client, "retry", None, once=True)
+def test_the_paused_retry_of_a_job_with_a_limit_takes_no_slot(user_store):
+    with closing(Client(user_store.cluster.store, "ann")) as client:
+        user_store.cluster.run(user_store.cluster.store.limits(SetLimit("queue:mail", running=1)))
+        cell = Cell(user_store.cluster, client, "retry", None, once=True)
         cell.take_the_way()
         client.pause(cell.job)
-        assert place.cluster.claim(cell.scheduler) == []
+        assert user_store.cluster.claim(cell.scheduler) == []
 
 
 @on_every_store
-def test_an_explanation_says_first_that_a_run_is_too_late(place):
-    with closing(Client(place.cluster.store, "ann")) as client:
+def test_an_explanation_says_first_that_a_run_is_too_late(user_store):
+    with closing(Client(user_store.cluster.store, "ann")) as client:
         job = client.submit(SEND, expires="1m")
-        place.cluster.claim(place.cluster.join())
+        user_store.cluster.claim(user_store.cluster.join())
         assert client.explain(job)[0].code != "too_late"
-        place.cluster.testbed.pass_time(61)
+        user_store.cluster.testbed.pass_time(61)
         assert client.explain(job)[0].code == "too_late"

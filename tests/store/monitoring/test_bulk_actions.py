@@ -55,7 +55,9 @@ def test_a_long_count_says_how_far_it_is_and_then_asks(shop, monkeypatch):
 
     monkeypatch.setattr(Selection, "read", slow)
     monkeypatch.setattr(server, "PATIENCE", 0.01)
-    with TestClient(server.console(Settings(store=shop.place.url), Access("127.0.0.1")), "http://localhost") as web:
+    with TestClient(
+        server.console(Settings(store=shop.user_store.url), Access("127.0.0.1")), "http://localhost"
+    ) as web:
         answer = web.get("/do?do=cancel&list=upcoming")
         assert re.search("has found [01] jobs and runs so far", answer.text)
         web.portal.call(going.set)

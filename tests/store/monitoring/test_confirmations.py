@@ -23,9 +23,9 @@ shop, said = test_steps_interfaces.shop, test_steps_interfaces.said
 
 @pytest.fixture
 def shown(shop, monkeypatch):
-    if shop.place.url.startswith("sqlite"):  # the console opens a store of its own, which needs the same clock
-        monkeypatch.setattr("rota.sched.store.sql.base.Base.adjust", shop.place.store.adjust)
-    return lambda path, **query: page(shop.place.url, path, urlencode(query))
+    if shop.user_store.url.startswith("sqlite"):  # the console opens a store of its own, which needs the same clock
+        monkeypatch.setattr("rota.sched.store.sql.base.Base.adjust", shop.user_store.store.adjust)
+    return lambda path, **query: page(shop.user_store.url, path, urlencode(query))
 
 
 def button(source):
@@ -116,7 +116,7 @@ def test_a_parent_lists_its_children_and_counts_those_that_a_redrive_repeats(sho
         assert re.search(rf'part {short(each)} \{{"n": {n}, .*?\}} {"succeeded" if n else "dead"}', text(source))
     assert "`" not in re.sub("(?s)<pre>.*?</pre>", "", source)  # a traceback stays as it is
     questions = [
-        page(shop.place.url, "/do", html.unescape(connection))
+        page(shop.user_store.url, "/do", html.unescape(connection))
         for connection in re.findall(r'href="/do\?(do=redrive-from[^"]*)"', source)
     ]
     for question, steps in zip(
@@ -127,7 +127,7 @@ def test_a_parent_lists_its_children_and_counts_those_that_a_redrive_repeats(sho
     monkeypatch.setattr("rota.cli.web.batches.SHOWN", 3)
     source, listed = shown("/job", id=job.id), []
     while connection := re.search(r'href="/members\?([^"]*)">(Show all|Next members)', source):
-        source = page(shop.place.url, "/members", html.unescape(connection[1]))
+        source = page(shop.user_store.url, "/members", html.unescape(connection[1]))
         listed += re.findall(r'<tr><td><a href="/job\?id=([^"]*)"', source)
     assert listed == ids
 
@@ -151,7 +151,7 @@ def test_a_dead_parent_says_that_its_child_has_succeeded_since(shop, shown, said
     assert settle(shop) == ["succeeded"]
 
 
-def test_a_reason_has_no_raw_backticks_or_times(place):
+def test_a_reason_has_no_raw_backticks_or_times(user_store):
     assert code("see `rota explain # for more") == "see <code>rota explain #</code> for more"
     at = "2026-11-30T02:00:00.000000Z"
     assert code(f"<b> through {at}, run 7c0e@{at}: `rota show 7c0e@{at}` {ODD[:4]}") == (

@@ -7,8 +7,8 @@ from tests.store.stores import MARIADB, on
 
 
 @on(MARIADB)
-def test_a_claim_during_the_check_does_not_look_like_a_restored_backup(place):
-    cluster, check, rows = place.cluster, _check_numbers(0, renumber=False), None
+def test_a_claim_during_the_check_does_not_look_like_a_restored_backup(user_store):
+    cluster, check, rows = user_store.cluster, _check_numbers(0, renumber=False), None
     scheduler = cluster.join()
 
     @transaction(reads=True)

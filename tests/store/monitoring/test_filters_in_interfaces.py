@@ -145,8 +145,8 @@ class Sides:
 
 
 @pytest.fixture
-def client(place, monkeypatch):
-    with Client.open(place.url) as client:
+def client(user_store, monkeypatch):
+    with Client.open(user_store.url) as client:
         monkeypatch.setattr(common, "client", lambda _: client)
         yield client
 
@@ -203,20 +203,22 @@ def top(client, which, *keys):
 @pytest.mark.tier("long")
 @on(POSTGRES, repeat("mariadb"), "sqlite")  # test_filters_in_stores.py has each filter on each store
 @pytest.mark.parametrize("name", RUN_FILTERS)
-def test_a_filter_selects_the_same_everywhere(place, client, name, tmp_path):
-    sides = Sides(place.cluster)
+def test_a_filter_selects_the_same_everywhere(user_store, client, name, tmp_path):
+    sides = Sides(user_store.cluster)
     for kind in (kind for kind, names in FILTERS.items() if name in names):
         which, side = sides.example(name, kind)
         options, query = options_for(which), fields_for(which)
         found = {str((method, more)): list(getattr(client, method)(**more, **which)) for method, more in METHODS[kind]}
         found |= {line: rota(*line.split(), *options) for line in LINES[kind]}
-        for path, page in zip(SCREENS[kind], pages(place.url, *(each + query for each in SCREENS[kind])), strict=True):
+        for path, page in zip(
+            SCREENS[kind], pages(user_store.url, *(each + query for each in SCREENS[kind])), strict=True
+        ):
             assert f'<input name="{name}"' in page
             found |= {path: page.partition("<tbody>")[2], f"the command of {path}": rota(*same_command(page))}
         if kind in PANES:
             assert [each for each in sides.ids if f"{each}_" in str(top(client, which, PANES[kind]))] == [side]
         if kind == "job":
-            (page,) = pages(place.url, f"/load?{query}")
+            (page,) = pages(user_store.url, f"/load?{query}")
             assert (f'<input name="{name}"' in page, "<p>1 schedule starts" in page) == (True, True)
             assert rota("load", *options)[0]["schedules"] == rota(*same_command(page))[0]["schedules"] == 1
         if kind == "ended":
@@ -224,7 +226,7 @@ def test_a_filter_selects_the_same_everywhere(place, client, name, tmp_path):
             rota("export", "--day", day, "--out", str(tmp_path / "day"), *options)
             found["export"] = gzip.decompress((tmp_path / "day").read_bytes())
         if kind == "dead":
-            (page,) = pages(place.url, f"/dead?{query}")
+            (page,) = pages(user_store.url, f"/dead?{query}")
             for action in ("redrive", "discard"):
                 found[f"the button {action}"] = [rota(*words, "--dry-run") for words in buttons(page, action)]
             assert [row["cause"] for row in rota(*same_command(page))] == [f"{side} #"]
@@ -246,12 +248,12 @@ def redrive_over_amqp(client, which):
 @pytest.mark.tier("long")
 @on_every_store
 @pytest.mark.parametrize("which", [{"tenant": "acme"}, {"arg": {"n": "1"}}, {"error": "user 1"}], ids=min)
-def test_a_button_takes_only_the_runs_that_its_row_counts(place, client, which):
+def test_a_button_takes_only_the_runs_that_its_row_counts(user_store, client, which):
     def kill(n):
-        return end(place.cluster, "dead", f"no user {n}", tenant=["other", "acme"][n], args=json.dumps({"n": n}))
+        return end(user_store.cluster, "dead", f"no user {n}", tenant=["other", "acme"][n], args=json.dumps({"n": n}))
 
     ids = [kill(n) for n in (0, 1, 0, 1, 0)]
-    (page,) = pages(place.url, f"/dead?{fields_for(which)}")
+    (page,) = pages(user_store.url, f"/dead?{fields_for(which)}")
     (pressed,) = buttons(page, "discard")
     asked = shlex.split(top(client, which, "4", "x")[-1].removeprefix("Press y to run: rota "))
     kill(1)
@@ -261,17 +263,19 @@ def test_a_button_takes_only_the_runs_that_its_row_counts(place, client, which):
 
 
 @on("sqlite")
-def test_a_screen_names_the_filters_that_it_ignores(place):
-    upcoming, live, twice = pages(place.url, "/runs?list=upcoming&error=x", "/runs?cause=x", "/dead?arg=a=1&arg=b=2")
+def test_a_screen_names_the_filters_that_it_ignores(user_store):
+    upcoming, live, twice = pages(
+        user_store.url, "/runs?list=upcoming&error=x", "/runs?cause=x", "/dead?arg=a=1&arg=b=2"
+    )
     assert ("has no filter error" in upcoming, same_command(upcoming)) == (True, ["jobs"])
     assert ("has no filter cause" in live, same_command(live)) == (True, ["runs"])
     assert "the address has arg twice" in twice
 
 
 @on_every_store
-def test_rows_that_change_between_two_pages_come_at_most_once(place, client, monkeypatch):
+def test_rows_that_change_between_two_pages_come_at_most_once(user_store, client, monkeypatch):
     monkeypatch.setattr(lists, "PAGE", 2)
-    cluster = place.cluster
+    cluster = user_store.cluster
     jobs = [cluster.job(when=Once(after=3600 + n)) for n in range(7)]
     cluster.submit(*jobs)
     seen = []
@@ -285,10 +289,10 @@ def test_rows_that_change_between_two_pages_come_at_most_once(place, client, mon
 
 
 @on_every_store
-async def test_a_loop_can_leave_a_list_early(place, monkeypatch):
+async def test_a_loop_can_leave_a_list_early(user_store, monkeypatch):
     monkeypatch.setattr(lists, "PAGE", 2)
-    place.cluster.submit(*(place.cluster.job() for _ in range(5)))
-    async with AsyncClient.open(place.url) as client:
+    user_store.cluster.submit(*(user_store.cluster.job() for _ in range(5)))
+    async with AsyncClient.open(user_store.url) as client:
         rows = client.jobs()
         first = await anext(rows)
         assert len((await client.cancel(everything=True, schedules=True, dry_run=True)).targets) == 5
@@ -298,8 +302,8 @@ async def test_a_loop_can_leave_a_list_early(place, monkeypatch):
 
 
 @on_every_store
-def test_the_last_runs_of_each_job_include_dead_ones(place, client):
-    sides = Sides(place.cluster).ids["left"]
+def test_the_last_runs_of_each_job_include_dead_ones(user_store, client):
+    sides = Sides(user_store.cluster).ids["left"]
     past = client.last_runs(sides.values())
     states = {kind: [run["state"] for run in past[job]] for kind, job in sides.items()}
     assert states == {"job": [], "live": [], "ended": ["cancelled"], "dead": ["dead"]}
@@ -309,26 +313,26 @@ def test_the_last_runs_of_each_job_include_dead_ones(place, client):
 
 @on_every_store
 @pytest.mark.parametrize("which", [{}, {"queue": "mail"}], ids=["whole", "filtered"])
-def test_a_day_that_is_not_kept_is_not_an_empty_day(place, client, which):
+def test_a_day_that_is_not_kept_is_not_an_empty_day(user_store, client, which):
     with pytest.raises(NotFound, match="no history of 2001-02-03"):
         list(client.runs(day="2001-02-03", **which))
 
 
 @on("sqlite")
 @pytest.mark.parametrize("line", ["export --day today --queue mail", "export --list --queue mail", "top --queue mail"])
-def test_a_command_refuses_a_filter_that_would_mislead(place, client, line, capsys, monkeypatch):
-    monkeypatch.setenv("ROTA_STORE", place.url)
+def test_a_command_refuses_a_filter_that_would_mislead(user_store, client, line, capsys, monkeypatch):
+    monkeypatch.setenv("ROTA_STORE", user_store.url)
     with pytest.raises(SystemExit, match="2"):
         rota(*line.split())
     assert "--queue" in capsys.readouterr().err
 
 
 @on_every_store
-def test_an_error_is_found_by_text_that_json_escapes(place, client):
+def test_an_error_is_found_by_text_that_json_escapes(user_store, client):
     texts = ['no table "user"', "c:\\temp", "first\nsecond", '\u0141\xf3d\u017a "x"']
     for kind in ("retry", "cancelled", "dead"):
         for text in texts:
-            end(place.cluster, kind, text, reason="see its errors")
+            end(user_store.cluster, kind, text, reason="see its errors")
     for text in texts:
         found = (client.runs(error=text), client.runs(history=True, error=text), client.dead(error=text))
         assert [[run["errors"][0]["message"] for run in each] for each in found] == [[text]] * 3
@@ -336,7 +340,7 @@ def test_an_error_is_found_by_text_that_json_escapes(place, client):
 
 
 @on_every_store
-def test_an_argument_is_found_by_its_value_or_its_json(place, client):
+def test_an_argument_is_found_by_its_value_or_its_json(user_store, client):
     values = [1e-7, 1e20, 7.0, 7, True, [1, 2], {"a": "b"}, 'a"b', "\u0141\xf3d\u017a"]
     client.submit_many(Call("send", {"n": value}, "mail") for value in values)
     for value in values:
@@ -346,8 +350,8 @@ def test_an_argument_is_found_by_its_value_or_its_json(place, client):
 
 @on_every_store
 @pytest.mark.parametrize("which", [{"queue": "mail "}, {"handler": "send "}, {"tenant": "acme "}], ids=min)
-def test_a_name_with_a_space_at_its_end_is_another_name(place, client, which):
-    end(place.cluster, "dead", "why", tenant="acme")
+def test_a_name_with_a_space_at_its_end_is_another_name(user_store, client, which):
+    end(user_store.cluster, "dead", "why", tenant="acme")
     assert list(client.dead(**which)) == []
     with suppress(NotFound):
         client.discard(**which)
@@ -355,10 +359,10 @@ def test_a_name_with_a_space_at_its_end_is_another_name(place, client, which):
 
 
 @on("sqlite")
-def test_the_page_of_a_job_offers_no_redrive_of_a_run_that_has_taken_effect(place):
-    cluster = place.cluster
+def test_the_page_of_a_job_offers_no_redrive_of_a_run_that_has_taken_effect(user_store):
+    cluster = user_store.cluster
     plain, (*_, run) = end(cluster, "dead", "no"), cluster.started()
     error = '{"type": "OSError", "after_commit": true}'  # as a worker of 0.6 stores it
     cluster.run(cluster.store.settle([End(run.key, run.fence, "dead", "later", error=error)]))
-    found = pages(place.url, f"/job?id={plain}", f"/job?id={run.key.job_id}")
+    found = pages(user_store.url, f"/job?id={plain}", f"/job?id={run.key.job_id}")
     assert [(len(buttons(page, "redrive")), len(buttons(page, "discard"))) for page in found] == [(1, 1), (0, 1)]

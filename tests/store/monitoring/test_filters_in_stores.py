@@ -21,15 +21,15 @@ MISSES = {
 
 
 @pytest.fixture
-def client(place):
+def client(user_store):
     """A client of a store with a job and a dead run. The text `other` names a queue, a handler and a job, but none of these two."""
-    cluster = place.cluster
+    cluster = user_store.cluster
     cluster.run(cluster.store.announce([HandlerRow("other", "app", "other", {}, {})], ["other"]))
     cluster.submit(cluster.job(when=after("1d")), other := cluster.job(when=after("1d"), key="other"))
     cluster.cancel(other.id)
     *_, begun = cluster.started()
     cluster.run(cluster.store.settle([End(begun.key, begun.fence, "dead", "broken")]))
-    with Client.open(place.url) as client:
+    with Client.open(user_store.url) as client:
         yield client
 
 
@@ -61,14 +61,14 @@ def test_an_odd_argument_matches_the_same_text_in_every_store(client):
 
 @on_every_store
 @pytest.mark.parametrize("kind", ["dead", "retry"])
-def test_the_filter_error_searches_the_texts_of_errors_and_not_the_names_of_their_fields(place, kind):
+def test_the_filter_error_searches_the_texts_of_errors_and_not_the_names_of_their_fields(user_store, kind):
     cluster, error = (
-        place.cluster,
+        user_store.cluster,
         '{"attempt": 1, "type": "Refused", "message": "no \\"coins\\"", "traceback": "line 7"}',
     )
     *_, begun = cluster.started()
     cluster.run(cluster.store.settle([End(begun.key, begun.fence, kind, "broken", error=error, seconds=60.0)]))
-    with Client.open(place.url) as client:
+    with Client.open(user_store.url) as client:
         for found, texts in enumerate([("attempt", "type", "message", "traceback"), ("refused", '"coins"', "line 7")]):
             for text in texts:
                 if kind == "dead":

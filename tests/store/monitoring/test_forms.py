@@ -77,22 +77,22 @@ class Page(HTMLParser):
 
 
 @pytest.fixture
-def client(place, monkeypatch):
+def client(user_store, monkeypatch):
     monkeypatch.setenv("ROTA_SECRET_KEYS", "k" * 32)
     schema = App("shop").handler(charge).schema
     rows = [HandlerRow("charge", "shop", "mail", schema, {}), HandlerRow("send", "shop", "mail", {}, {})]
-    place.cluster.run(place.store.announce(rows, ["mail"]))
-    with Client.open(place.url, "bob") as client:
+    user_store.cluster.run(user_store.store.announce(rows, ["mail"]))
+    with Client.open(user_store.url, "bob") as client:
         yield client
 
 
 @pytest.fixture
-def get(place, client, monkeypatch):
+def get(user_store, client, monkeypatch):
     def forked(words, *more, **variables):
         return [forks.program("rota"), *words], invocation(words, *more, **variables)[1]
 
     monkeypatch.setattr("rota.cli.web.started_commands.invocation", forked)
-    with TestClient(console(Settings(store=place.url), Access("127.0.0.1")), "http://localhost") as web:
+    with TestClient(console(Settings(store=user_store.url), Access("127.0.0.1")), "http://localhost") as web:
         yield lambda path="/do", **query: Page(web, web.get(path, params=query))
 
 
@@ -248,7 +248,7 @@ def test_a_calendar_is_never_replaced_unseen(client, get):
 
 
 @on_every_store
-def test_queues_have_one_resume_each_and_keep_the_reasons(place, client, get, monkeypatch):
+def test_queues_have_one_resume_each_and_keep_the_reasons(user_store, client, get, monkeypatch):
     monkeypatch.setattr("rota.cli.web.connections.FRESH", 1e-9)
     client.submit_many([send()] * 3)
     client.pause_queue("mail", reason=ODD)
@@ -270,16 +270,16 @@ def test_queues_have_one_resume_each_and_keep_the_reasons(place, client, get, mo
     assert len(client.run(pause_changes.pause_changes(client.store))) == 5
     monkeypatch.setattr(pause_changes, "KEPT", 3)
     client.resume_all(reason="done")
-    assert place.sql(f"select count(*) from {place.store.prefix}pause_change") == [3]
+    assert user_store.sql(f"select count(*) from {user_store.store.prefix}pause_change") == [3]
 
 
 @on_postgres
-def test_the_links_of_a_limit_lead_to_the_runs_that_they_count(place, client, get):
+def test_the_links_of_a_limit_lead_to_the_runs_that_they_count(user_store, client, get):
     client.set_limit("queue:mail", running=2)
     client.submit_many([send()] * 5)
-    scheduler = place.cluster.join()
-    sent = [*place.cluster.claim(scheduler), *place.cluster.claim(scheduler)]
-    place.cluster.begin(place.cluster.join("worker"), sent[0])
+    scheduler = user_store.cluster.join()
+    sent = [*user_store.cluster.claim(scheduler), *user_store.cluster.claim(scheduler)]
+    user_store.cluster.begin(user_store.cluster.join("worker"), sent[0])
     active, held = re.findall(
         r'<td class="number">(.*?)</td>', get("/queues").source.partition('id="limits"')[2], re.DOTALL
     )
@@ -308,8 +308,8 @@ def test_a_refusal_names_fields(message, shown):
 
 
 @on(POSTGRES, "sqlite")
-def test_an_erase_deletes_the_record_of_a_tenants_pauses(place):
-    with Client.open(place.url) as client:
+def test_an_erase_deletes_the_record_of_a_tenants_pauses(user_store):
+    with Client.open(user_store.url) as client:
         for tenant in ("acme", "other"):
             client.set_limit(f"tenant:{tenant}", running=1)
             client.pause_limit(f"tenant:{tenant}", reason="unpaid")

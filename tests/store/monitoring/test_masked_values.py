@@ -40,7 +40,7 @@ def test_no_screen_shows_a_secret_but_json_has_it(shop, said, embed):
         "/runs?list=upcoming",
         f"/do?do=cancel&id={later.id}",
     )
-    screens = [said("show", done.id), said("show", later.id), *pages(shop.place.url, *addresses)]
+    screens = [said("show", done.id), said("show", later.id), *pages(shop.user_store.url, *addresses)]
     assert [("TOPSECRET" in each, "***" in each, "plain" in each) for each in screens] == [(False, True, True)] * 7
     assert rota("show", done.id)[0]["history"][0]["args"] == ARGS
 
@@ -48,7 +48,7 @@ def test_no_screen_shows_a_secret_but_json_has_it(shop, said, embed):
 def test_an_edit_cannot_store_a_mask(shop, said, embed, capsys):
     dead, later = embed(note="fail"), embed(after("1h"))
     assert shop.run() == ["dead"]
-    (form,) = pages(shop.place.url, f"/do?do=update&id={later.id}")
+    (form,) = pages(shop.user_store.url, f"/do?do=update&id={later.id}")
     assert ("TOPSECRET" in form, 'name="args"' in form, "was:args" in form) == (False, False, False)
     for command, job, one in (("update", later, "--arg"), ("redrive", dead, "--set-arg")):
         for words in ((one, "api_key=***"), ("--args", '{"url": "postgres://ann:***@db/shop"}')):
@@ -59,5 +59,5 @@ def test_an_edit_cannot_store_a_mask(shop, said, embed, capsys):
     assert shop.client.get(later).job["args"] == ARGS | {"note": "***bold***"}
 
 
-def test_a_cut_does_not_reveal_the_beginning_of_a_secret(place):
+def test_a_cut_does_not_reveal_the_beginning_of_a_secret(user_store):
     assert mask_json("postgres://ann:TOPSECRET@db/shop", 21) == '"postgres://ann:***@…'

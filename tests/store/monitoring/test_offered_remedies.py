@@ -99,22 +99,22 @@ def plain(way):
 @pytest.mark.parametrize(
     "dead", [failed_after_commit, replaced, key_taken, key_free_again, plain], ids=lambda each: each.__name__
 )
-def test_a_redrive_is_offered_only_if_it_works(place, way, dead):
+def test_a_redrive_is_offered_only_if_it_works(user_store, way, dead):
     job = dead(way)
     works = dead in {plain, key_free_again}
     assert bool(way.client.redrive(job, dry_run=True).runs) == works
     assert way.client.explain(job)[0].remedy.split()[1] == ("redrive" if works else "discard")
     with pytest.raises(Refused, match="rota redrive" if works else "rota explain"):
         way.client.retry(job)
-    own, causes, rows = pages(place.url, f"/job?id={job}", "/dead", "/do?do=redrive&rows=dead&all=yes")
+    own, causes, rows = pages(user_store.url, f"/job?id={job}", "/dead", "/do?do=redrive&rows=dead&all=yes")
     assert [bool(buttons(page, "redrive")) for page in (own, causes)] == [works] * 2
     assert ("none of these runs can be redriven" not in rows) == works
 
 
 @on(POSTGRES, "sqlite")
-def test_a_batch_offers_no_redrive_of_members_that_have_taken_effect(place, way):
+def test_a_batch_offers_no_redrive_of_members_that_have_taken_effect(user_store, way):
     waiter = way.client.submit(SEND, needs=[failed_after_commit(way), failed_after_commit(way)]).id
     (reason,) = way.client.explain(waiter)
     assert (reason.code, reason.remedy.split()[1]) == ("dead_member", "discard")
-    page, asked = pages(place.url, f"/job?id={waiter}", f"/do?do=redrive-members&members-of={waiter}")
+    page, asked = pages(user_store.url, f"/job?id={waiter}", f"/do?do=redrive-members&members-of={waiter}")
     assert (buttons(page, "redrive-members"), "none of these runs can be redriven" in asked) == ([], True)

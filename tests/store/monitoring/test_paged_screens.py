@@ -68,15 +68,17 @@ def end_all(cluster, outcome, reason=lambda _: "no"):
 
 
 @on_every_store
-def test_the_pages_of_each_list_have_each_row_once(place):
-    with Client.open(place.url) as client:
+def test_the_pages_of_each_list_have_each_row_once(user_store):
+    with Client.open(user_store.url) as client:
         five = {}
         for name, outcome in {"ended": "succeeded", "dead": "dead", "live": None}.items():
             five[f"/runs?list={name}&"] = [client.submit(send(), tenant=tenant).id for tenant in "abcde"]
-            end_all(place.cluster, outcome, lambda run: f"no {run.tenant}") if outcome else begin(place.cluster)
+            end_all(user_store.cluster, outcome, lambda run: f"no {run.tenant}") if outcome else begin(
+                user_store.cluster
+            )
         hourly = [client.submit(send(), cron("0 0 * * *"), name=name).id for name in "abcde"]
         five |= {"/schedules?": hourly, "/runs?list=upcoming&": hourly}
-    with reader(place.url) as get:
+    with reader(user_store.url) as get:
         five[link(get("/load"), r"5 of 0 0 \* \* \* UTC") + "&"] = hourly
         for address, ids in five.items():
             pages = [*walk(get, f"{address}limit=2")]
@@ -92,10 +94,10 @@ def test_the_pages_of_each_list_have_each_row_once(place):
 
 
 @on(POSTGRES, "sqlite")
-def test_figures_and_empty_lists_lead_to_their_rows(place):
-    cluster = place.cluster
+def test_figures_and_empty_lists_lead_to_their_rows(user_store):
+    cluster = user_store.cluster
     cluster.run(cluster.store.announce([HandlerRow("send", "shop", "mail", {}, {})], ["mail"]))
-    with Client.open(place.url) as client:
+    with Client.open(user_store.url) as client:
         dead = client.submit(send(), tenant="acme").id
         end_all(cluster, "dead")
         client.submit(Call("other", {}, "mail"), order_key="line")
@@ -103,7 +105,7 @@ def test_figures_and_empty_lists_lead_to_their_rows(place):
         client.submit_many([(Call("other", {}, "mail"), after(0))] * 2)
         client.submit(Call("other", {}, "mail"), order_key="line")
         client.submit(Call("other", {}, "mail"), after("1h"))
-    with reader(place.url) as get:
+    with reader(user_store.url) as get:
         figures = re.findall(r'<dt>([^<]*)</dt><dd><a href="([^"]*)">(\d+)</a>', get("/"))
         assert {title: int(n) for title, _, n in figures if n != "0"} == {
             "Due": 2,
@@ -126,14 +128,14 @@ def test_figures_and_empty_lists_lead_to_their_rows(place):
 
 
 @on(POSTGRES, "sqlite")
-def test_the_search_field_opens_a_job_or_shows_the_matches(place):
-    with Client.open(place.url) as client:
+def test_the_search_field_opens_a_job_or_shows_the_matches(user_store):
+    with Client.open(user_store.url) as client:
         dead = client.submit(send(order={"number": "ORD-1234"}, note=ODD)).id
-        end_all(place.cluster, "dead")
+        end_all(user_store.cluster, "dead")
         keyed = client.submit(send(orders=[7, 1234]), after("1h"), key="invoice-7", order_key="line").id
         twins = [client.submit(send(), every("1h"), name="Nightly", tenant=tenant).id for tenant in ("Acme", "Bolt")]
         client.submit(send(), after("1h"), order_key="1234")
-    with reader(place.url) as get:
+    with reader(user_store.url) as get:
         for exact in (keyed, "invoice-7", "line", keyed[:30]):
             assert "<title>Job" in (page := get(f"/find?q={exact}")), exact
             assert keyed in page
@@ -160,10 +162,10 @@ from generate_series(1, 250) n, lateral (select now() - n * interval '1 s' as at
 
 
 @on(POSTGRES)
-def test_the_causes_of_many_dead_runs_are_lower_bounds_and_lead_to_older_ones(place, monkeypatch):
+def test_the_causes_of_many_dead_runs_are_lower_bounds_and_lead_to_older_ones(user_store, monkeypatch):
     monkeypatch.setattr("rota.sched.store.postgres.reading.search.RECENT", 200)
-    place.sql(DEATHS)
-    with reader(place.url) as get:
+    user_store.sql(DEATHS)
+    with reader(user_store.url) as get:
         first = get("/dead")
         assert ("Each number is a lower bound" in first, "At least" in first, ">old<" in first) == (True, True, False)
         older = get(link(first, "Count older dead runs"))
@@ -174,11 +176,11 @@ def test_the_causes_of_many_dead_runs_are_lower_bounds_and_lead_to_older_ones(pl
 
 
 @on(POSTGRES)
-def test_the_search_field_says_where_it_has_stopped_and_goes_on(place, monkeypatch):
+def test_the_search_field_says_where_it_has_stopped_and_goes_on(user_store, monkeypatch):
     monkeypatch.setattr("rota.sched.store.postgres.reading.search.RECENT", 20)
-    place.sql(DEATHS)
-    place.sql("""update rota.dead set args = '{"order": 1234}' where reason = 'old'""")
-    with reader(place.url) as get:
+    user_store.sql(DEATHS)
+    user_store.sql("""update rota.dead set args = '{"order": 1234}' where reason = 'old'""")
+    with reader(user_store.url) as get:
         first = get("/find?q=1234")
         assert "Dead: The search has not ended: it has read about 20 rows, up to 2" in text(first)
         pages = [first]
@@ -199,8 +201,8 @@ select gen_random_uuid(), gen_random_uuid(), now(), now(), 'send', 'mail', 1, fa
 
 @on(POSTGRES)
 @pytest.mark.parametrize(("late", "shown", "words"), [(7, 7, "7 late runs"), (101, 100, "At least 100 late runs")])
-def test_the_first_screen_has_the_late_runs_and_says_if_there_may_be_more(place, late, shown, words):
-    place.sql(LATE.format(late))
-    with reader(place.url) as get:
+def test_the_first_screen_has_the_late_runs_and_says_if_there_may_be_more(user_store, late, shown, words):
+    user_store.sql(LATE.format(late))
+    with reader(user_store.url) as get:
         first = get("/")
     assert (first.count("missed its deadline"), f"<summary>{words} in all" in first) == (shown, True)

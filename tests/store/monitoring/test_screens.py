@@ -54,30 +54,30 @@ def report(ago, seconds):
 
 
 @on_every_store
-def test_the_figures_outlive_their_workers_and_text_stays_text(place):
-    cluster, store = place.cluster, place.store
-    assert "No worker has announced a handler" in page(place.url, "/handlers")
+def test_the_figures_outlive_their_workers_and_text_stays_text(user_store):
+    cluster, store = user_store.cluster, user_store.store
+    assert "No worker has announced a handler" in page(user_store.url, "/handlers")
     cluster.run(store.announce([HandlerRow("idle", "shop", "mail", {}, {})], ["mail"]))
     cluster.run(store.leave(cluster.join("worker"), report(7200, 0.1)))
     cluster.run(store.beat(cluster.join("worker"), report(0, 3)))
     cluster.run(store.beat(cluster.join("worker"), {"running": 1}))  # of an earlier release
-    with Client.open(place.url) as client:
+    with Client.open(user_store.url) as client:
         found = [(row["handler"], row["changes"], row["day"]["attempts"]) for row in client.handler_figures()]
         assert found == [("charge", ["slower"], 12), (ODD, [], 12), ("idle", [], 0)]
-        top = Top(client, place.url, {"handler": "shop.charge"})
+        top = Top(client, user_store.url, {"handler": "shop.charge"})
         top.press("6")
         assert top.lines(140, 9)[1].plain == "loading"
         top.refresh()
         _, line, empty, *_ = (each.plain for each in top.lines(140, 9))
         assert (line.split()[:2], "slower (before" in line, empty) == (["charge", "6/h"], True, "")
         assert "slower" in top.lines(80, 9)[1].plain
-    handlers, queues = page(place.url, "/handlers"), page(place.url, "/queues")
+    handlers, queues = page(user_store.url, "/handlers"), page(user_store.url, "/queues")
     assert handlers.index(">charge<") < handlers.index("slower (before") < handlers.index(">idle<")
     assert "the delay of queue mail" in queues
-    for each in (handlers, queues, page(place.url, "/handlers", "handler=%22%3E%3Cimg+src%3Dx%3E")):
+    for each in (handlers, queues, page(user_store.url, "/handlers", "handler=%22%3E%3Cimg+src%3Dx%3E")):
         assert "<img" not in each
         assert "&lt;img src=x&gt;" in each
-    one = page(place.url, "/handlers", "handler=charge")
+    one = page(user_store.url, "/handlers", "handler=charge")
     assert (">idle<" in one, '<option value="idle">' in one, "The last 24 hours" in handlers) == (False, True, False)
     assert len(re.findall(r"<title>\d\d:00 UTC: 6 attempts, 0 failed</title>", one)) == 2
 
@@ -97,9 +97,9 @@ def text(source):
 
 
 @on_every_store
-def test_lists_show_their_rows_and_offer_the_tenants_beyond_their_page(place):
-    cluster = place.cluster
-    with Client.open(place.url) as client:
+def test_lists_show_their_rows_and_offer_the_tenants_beyond_their_page(user_store):
+    cluster = user_store.cluster
+    with Client.open(user_store.url) as client:
         for name in ("live", "ended", "dead", "upcoming"):
             for tenant in (f"{name}-1", f"{name}-2"):
                 client.submit(send(), after("1h" if name == "upcoming" else 0), tenant=tenant)
@@ -110,23 +110,24 @@ def test_lists_show_their_rows_and_offer_the_tenants_beyond_their_page(place):
 
     def offered(path, query):
         return re.findall(
-            'value="([^"]*)"', page(place.url, path, query).partition('id="known-tenant"')[2].partition("</datalist")[0]
+            'value="([^"]*)"',
+            page(user_store.url, path, query).partition('id="known-tenant"')[2].partition("</datalist")[0],
         )
 
     for name in ("live", "ended", "dead"):
         assert offered("/runs", f"list={name}&limit=1") == [f"{name}-1", f"{name}-2"]
     assert offered("/runs", "list=upcoming&tenant=nobody") == ["hourly", "upcoming-1", "upcoming-2"]
-    assert re.search(r"dead mail dead-1 1 \d.* ago no ", text(page(place.url, "/runs", "list=dead")))
+    assert re.search(r"dead mail dead-1 1 \d.* ago no ", text(page(user_store.url, "/runs", "list=dead")))
     for name in ("live", "ended", "upcoming"):
-        assert f"mail {name}-1" in text(page(place.url, "/runs", f"list={name}"))
+        assert f"mail {name}-1" in text(page(user_store.url, "/runs", f"list={name}"))
     assert offered("/dead", "") == ["dead-1", "dead-2"]
     assert offered("/schedules", "") == offered("/load", "") == ["hourly"]
 
 
 @on_every_store
-def test_a_batch_names_its_members_in_each_state(place):
-    cluster = place.cluster
-    with Client.open(place.url) as client:
+def test_a_batch_names_its_members_in_each_state(user_store):
+    cluster = user_store.cluster
+    with Client.open(user_store.url) as client:
         later = client.submit(send(city="later"), after("1h"))
         job = client.submit(send(), needs=[later, *(send(city=city) for city in ("Łódź", ODD, "Oslo", "Rome"))]).id
         runs = {run.key.job_id: run for run in begin(cluster)}
@@ -134,7 +135,7 @@ def test_a_batch_names_its_members_in_each_state(place):
     error = '{"type": "OSError", "message": "busy"}'
     ends = [End(done.key, done.fence, "succeeded"), End(dead.key, dead.fence, "dead", reason=ODD)]
     cluster.run(cluster.store.settle([*ends, End(again.key, again.fence, "retry", error=error, seconds=3600)]))
-    shown = text(page(place.url, "/job", f"id={job}"))
+    shown = text(page(user_store.url, "/job", f"id={job}"))
     rows = [
         f'send {short(later.id)} {{"city": "later"}} scheduled',
         '"Łódź"} succeeded',
@@ -143,13 +144,13 @@ def test_a_batch_names_its_members_in_each_state(place):
     ]
     assert [each for each in ("1 of 5 have succeeded", '"Rome"} running', *rows) if each not in shown] == []
     for state, row in zip(("scheduled", "succeeded", "dead", "retrying"), rows, strict=True):
-        shown = text(page(place.url, "/members", f"id={job}&state={state}"))
+        shown = text(page(user_store.url, "/members", f"id={job}&state={state}"))
         assert [each for each in rows if each in shown] == [row]
-    assert "No member matches" in page(place.url, "/members", f"id={job}&state=held")
-    assert "has no members" in page(place.url, "/members", f"id={later.id}")
+    assert "No member matches" in page(user_store.url, "/members", f"id={job}&state=held")
+    assert "has no members" in page(user_store.url, "/members", f"id={later.id}")
 
     async def retry():
-        async with AsyncClient.open(place.url) as client:
+        async with AsyncClient.open(user_store.url) as client:
             return await client.retry(again.key)
 
     assert asyncio.run(retry()) == [again.key]
@@ -157,21 +158,21 @@ def test_a_batch_names_its_members_in_each_state(place):
 
 
 @on_every_store
-def test_a_schedule_offers_the_backfill_of_its_gaps(place):
-    cluster = place.cluster
-    with Client.open(place.url) as client:
+def test_a_schedule_offers_the_backfill_of_its_gaps(user_store):
+    cluster = user_store.cluster
+    with Client.open(user_store.url) as client:
         job, scheduler = client.submit(send(), every("1s", misfire="run_all"), name="often").id, cluster.join()
         run, *_ = until(lambda: cluster.claim(scheduler), "a tick")
     cluster.change(f"{job}@{run.scheduled_for}", Cancel("overlap=cancel_other", ODD))  # a person's cancel leaves no gap
-    shown = page(place.url, "/job", "id=often")
+    shown = page(user_store.url, "/job", "id=often")
     assert re.search(f"1 tick was missed .* cancelled: .*{ODD} Backfill", text(shown))
     (question,) = re.findall(r'href="/do\?(do=backfill[^"]*)"', shown)
     assert f"from {plain(run.scheduled_for)} to {plain(run.scheduled_for)}" in text(
-        page(place.url, "/do", html.unescape(question))
+        page(user_store.url, "/do", html.unescape(question))
     )
-    with Client.open(place.url) as client:
+    with Client.open(user_store.url) as client:
         client.update("often", every("1h"))
-    assert "1 tick was missed" in page(place.url, "/job", "id=often")
+    assert "1 tick was missed" in page(user_store.url, "/job", "id=often")
 
 
 def buffers(cluster, statement, values):
@@ -181,11 +182,11 @@ def buffers(cluster, statement, values):
 
 
 @on(POSTGRES)
-def test_the_count_of_a_batch_reads_fewer_pages_than_it_has_members(place):
-    cluster, prefix = place.cluster, place.cluster.job().id[:24]
+def test_the_count_of_a_batch_reads_fewer_pages_than_it_has_members(user_store):
+    cluster, prefix = user_store.cluster, user_store.cluster.job().id[:24]
     jobs = [cluster.job(id=f"{prefix}{n:012x}") for n in range(1000)]
     cluster.submit(*jobs)
-    with Client.open(place.url) as client:
+    with Client.open(user_store.url) as client:
         job = client.submit(send(), needs=[each.id for each in jobs]).id
     claimed = cluster.claim(cluster.join(), 500)
     assert buffers(cluster, needs.STATES, {"waiter": job, "named": 5}) < 1000
@@ -196,8 +197,8 @@ def test_the_count_of_a_batch_reads_fewer_pages_than_it_has_members(place):
 
 
 @on(POSTGRES)
-def test_only_a_glance_at_the_gaps_leaves_earlier_history_unread(place):
-    cluster = place.cluster
+def test_only_a_glance_at_the_gaps_leaves_earlier_history_unread(user_store):
+    cluster = user_store.cluster
     (job,) = cluster.submit(cluster.job(when=every("1h")))
     cluster.testbed.pass_time(3601)
     (tick,) = (run.scheduled_for for run in cluster.claim(cluster.join()))
@@ -206,7 +207,7 @@ def test_only_a_glance_at_the_gaps_leaves_earlier_history_unread(place):
 
     def reasons(**options):
         found, _ = cluster.run(
-            next_batch(place.store, Backfill(job.id, tick, tick, "ann", still_wanted=True, **options))
+            next_batch(user_store.store, Backfill(job.id, tick, tick, "ann", still_wanted=True, **options))
         )
         return [gap.reason for gap in found.gaps]
 
@@ -215,8 +216,8 @@ def test_only_a_glance_at_the_gaps_leaves_earlier_history_unread(place):
 
 
 @on_every_store
-def test_a_run_that_has_begun_before_is_marked_as_returned(place):
-    cluster = place.cluster
+def test_a_run_that_has_begun_before_is_marked_as_returned(user_store):
+    cluster = user_store.cluster
     cluster.submit(cluster.job(), cluster.job())
     first = begin(cluster)
     assert [run.returned for run in first] == [False, False]
@@ -229,9 +230,9 @@ def test_a_run_that_has_begun_before_is_marked_as_returned(place):
 
 
 @on_every_store
-def test_the_question_names_the_ticked_rows(place):
-    with Client.open(place.url) as client:
+def test_the_question_names_the_ticked_rows(user_store):
+    with Client.open(user_store.url) as client:
         hourly, other = (client.submit(send(), every("1h"), name=name).id for name in ("hourly", "other"))
-    question = text(page(place.url, "/do", f"do=cancel&rows=upcoming&row:{hourly}=scheduled"))
+    question = text(page(user_store.url, "/do", f"do=cancel&rows=upcoming&row:{hourly}=scheduled"))
     assert ("Cancel 1 job" in question, "send hourly" in question, "send other" in question) == (True, True, False)
-    assert "is not a row of a list" in page(place.url, "/do", f"do=cancel&rows=upcoming&row:{other[:8]}=scheduled")
+    assert "is not a row of a list" in page(user_store.url, "/do", f"do=cancel&rows=upcoming&row:{other[:8]}=scheduled")

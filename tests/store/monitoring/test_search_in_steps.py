@@ -32,10 +32,10 @@ STATES = {
 
 
 @pytest.fixture
-def client(place, monkeypatch):
+def client(user_store, monkeypatch):
     for module in ("postgres.reading.search", "sql.reading"):
         monkeypatch.setattr(f"rota.sched.store.{module}.RECENT", BUDGET)
-    with Client(place.store) as client:
+    with Client(user_store.store) as client:
         yield client
 
 
@@ -80,8 +80,8 @@ def whole(client, kind, state, which):
 
 @pytest.mark.tier("long")
 @on(POSTGRES, repeat("mariadb"), "sqlite")
-def test_the_steps_of_a_search_have_each_row_of_the_list_once(place, client):
-    fill(place.cluster, client)
+def test_the_steps_of_a_search_have_each_row_of_the_list_once(user_store, client):
+    fill(user_store.cluster, client)
     filters = [{}, {"queue": "mail"}, {"tenant": "acme"}, {"tenant": "rare"}, {"search": "3"}, {"order_key": "line"}]
     filters += [{"since": datetime.now(UTC) - timedelta(hours=1), "until": datetime.now(UTC) + timedelta(hours=1)}]
     for kind, states in STATES.items():
@@ -106,8 +106,8 @@ def test_the_steps_of_a_search_have_each_row_of_the_list_once(place, client):
 
 
 @on(POSTGRES, repeat("mariadb"), "sqlite")
-def test_a_step_that_stops_says_how_far_it_got(place, client):
-    fill(place.cluster, client)
+def test_a_step_that_stops_says_how_far_it_got(user_store, client):
+    fill(user_store.cluster, client)
     deaths = sorted((run["died_at"] for run in client.dead()), reverse=True)
     first, *_, last = steps(client, "dead", {"search": "nowhere"})
     assert (first.rows, first.stopped, first.searched, first.reached) == ([], True, BUDGET, deaths[BUDGET - 1])
@@ -129,17 +129,17 @@ def test_a_step_that_stops_says_how_far_it_got(place, client):
 
 
 @on("sqlite")
-def test_the_command_says_that_its_causes_leave_out_older_runs(place, client, monkeypatch, capsys):
-    fill(place.cluster, client)
+def test_the_command_says_that_its_causes_leave_out_older_runs(user_store, client, monkeypatch, capsys):
+    fill(user_store.cluster, client)
     monkeypatch.setattr(common, "client", lambda _: client)
     typer.main.get_command(app).main(["dead", "--causes"], standalone_mode=False)
     assert "for older ones, pass --until 2" in " ".join(capsys.readouterr().err.split())
 
 
 @on("sqlite")
-def test_the_metric_for_autoscalers_leaves_out_held_runs(place):
-    _behind_one(place.cluster)
-    text = exposition(place.cluster.run(place.store.status()), "")[0].decode()
+def test_the_metric_for_autoscalers_leaves_out_held_runs(user_store):
+    _behind_one(user_store.cluster)
+    text = exposition(user_store.cluster.run(user_store.store.status()), "")[0].decode()
     assert {'rota_queue_backlog{queue="mail"} 0.0', 'rota_queue_held{queue="mail"} 1.0'} <= {*text.splitlines()}
 
 
@@ -158,13 +158,13 @@ SEARCHES = [
 
 
 @on_every_store
-def test_the_filter_search_finds_values_and_names(place):
-    cluster = place.cluster
+def test_the_filter_search_finds_values_and_names(user_store):
+    cluster = user_store.cluster
     wanted = {text: cluster.job(args=json.dumps(args, ensure_ascii=False)) for text, args, _ in SEARCHES}
     wanted |= {"cme-e": cluster.job(tenant="ACME-EU"), "INVOIC": cluster.job(handler="send_invoice")}
     wanted["ÄTLICH"] = cluster.job(when=every("1h"), name="monätlicher-lauf")
     cluster.submit(*wanted.values(), *(cluster.job(args=json.dumps(args)) for _, _, args in SEARCHES))
-    with Client(place.store) as client:
+    with Client(user_store.store) as client:
 
         def found(method, **more):
             return {text: {row.get("id") or row["job_id"] for row in method(search=text, **more)} for text in wanted}

@@ -26,8 +26,8 @@ DAY = 86_400
 
 
 @pytest.fixture
-def client(place):
-    with Client(place.store) as client:
+def client(user_store):
+    with Client(user_store.store) as client:
         yield client
 
 
@@ -50,8 +50,8 @@ def shown(page):
 
 @pytest.mark.tier("core")
 @on_every_store
-def test_a_timeline_has_live_dead_and_ended_runs_with_the_names_of_their_schedules(place, client):
-    cluster = place.cluster
+def test_a_timeline_has_live_dead_and_ended_runs_with_the_names_of_their_schedules(user_store, client):
+    cluster = user_store.cluster
     for tenant in (None, "other", "acme"):
         submit(cluster, tenant, args='{"second":1,"b":2}')
     end(cluster, "succeeded", *begin(cluster))
@@ -75,8 +75,8 @@ def test_a_timeline_has_live_dead_and_ended_runs_with_the_names_of_their_schedul
 
 
 @on_every_store
-async def test_pages_have_each_run_once_although_runs_change_their_state_between_them(place, client):
-    cluster = place.cluster
+async def test_pages_have_each_run_once_although_runs_change_their_state_between_them(user_store, client):
+    cluster = user_store.cluster
     same = at(cluster.now() - timedelta(seconds=1))
     ids = [submit(cluster, when=same) for _ in range(6)]
     runs = sorted(begin(cluster), key=lambda run: run.key, reverse=True)
@@ -88,7 +88,7 @@ async def test_pages_have_each_run_once_although_runs_change_their_state_between
     cluster.run(cluster.store.redrive(DeadFilter(keys=[runs[0].key]), Redrive("ann")))
     submit(cluster)
     begin(cluster)
-    async with AsyncClient(place.store) as later:
+    async with AsyncClient(user_store.store) as later:
         second = await later.timeline(tenant="acme", limit=2, after=first.after)
         third = await later.timeline(tenant="acme", limit=2, after=second.after)
     assert [run["job_id"] for page in (first, second, third) for run in page.runs] == sorted(ids, reverse=True)
@@ -96,15 +96,15 @@ async def test_pages_have_each_run_once_although_runs_change_their_state_between
 
 
 @on(POSTGRES)
-def test_a_tick_with_several_rows_shows_its_latest_state_once(place, client):
-    cluster = place.cluster
+def test_a_tick_with_several_rows_shows_its_latest_state_once(user_store, client):
+    cluster = user_store.cluster
     submit(cluster)
     end(cluster, "succeeded", *begin(cluster))
     submit(cluster)
     (run,) = begin(cluster)
     skip = """insert into rota.history (job_id, scheduled_for, ended_at, outcome, queue, handler, args, tenant, due_at, attempt, losses)
       select job_id, scheduled_for, now(), 'skipped', queue, handler, args, tenant, due_at, 0, 0 from rota.run, generate_series(1, 3)"""
-    place.sql(skip)
+    user_store.sql(skip)
     assert shown(client.timeline(tenant="acme")) == [(None, "running"), (None, "succeeded")]
     end(cluster, "succeeded", run)
     assert shown(client.timeline(tenant="acme", limit=2)) == [(None, "succeeded")] * 2
@@ -118,8 +118,8 @@ def test_a_cursor_that_no_page_has_returned_is_refused(client, cursor):
 
 
 @on_every_store
-def test_ended_schedules_are_listed_until_their_last_run_is_gone(place, client, monkeypatch):
-    cluster = place.cluster
+def test_ended_schedules_are_listed_until_their_last_run_is_gone(user_store, client, monkeypatch):
+    cluster = user_store.cluster
     submit(cluster, name="short", when=every("1h", max_runs=1))
     nameless = submit(cluster, "other", when=every("1d"))
     submit(cluster, name="going", when=every("1000d"))
@@ -150,12 +150,12 @@ def test_ended_schedules_are_listed_until_their_last_run_is_gone(place, client, 
 
 
 @on("sqlite")
-def test_the_command_line_pages_through_a_timeline_and_lists_ended_schedules(place):
+def test_the_command_line_pages_through_a_timeline_and_lists_ended_schedules(user_store):
     def rota(line):
-        return CliRunner().invoke(app, line.split(), env={"ROTA_STORE": place.url})
+        return CliRunner().invoke(app, line.split(), env={"ROTA_STORE": user_store.url})
 
     for name, interval in (("early", "1h"), ("late", "1000d")):
-        place.cluster.cancel(submit(place.cluster, name=name, when=every(interval)))
+        user_store.cluster.cancel(submit(user_store.cluster, name=name, when=every(interval)))
     first = rota("runs --tenant acme --all --limit 1 --json")
     assert json.loads(first.stdout)["schedule_name"] == "late"
     second = rota(f"runs --tenant acme --all --after {first.stderr.split()[-1]}")
@@ -199,17 +199,17 @@ FILLS = {
 }
 
 
-def fill(place, tenants):
+def fill(user_store, tenants):
     """Stores a row of each kind for each of these tenants."""
-    with place.engine.begin() as connection:
-        if place.store.dialect == "postgresql":
+    with user_store.engine.begin() as connection:
+        if user_store.store.dialect == "postgresql":
             for table, rows in FILLS.items():
                 connection.exec_driver_sql(
                     f"insert into rota.{table} {rows} from unnest(%s::text[]) tenant", (tenants,)
                 )
                 connection.exec_driver_sql(f"analyze rota.{table}")
             return
-        now = rfc3339(place.cluster.now())
+        now = rfc3339(user_store.cluster.now())
         plain = {"queue": "mail", "handler": "send", "args": "{}", "scheduled_for": now}
         job = plain | {"created_at": now, "is_schedule": False, "paused": False, "version": 1}
         run = plain | {"due_at": now, "reason": "why", "catchup": False, "cancel_requested": False}
@@ -222,7 +222,7 @@ def fill(place, tenants):
         ):
             key = table.c[0].name
             connection.execute(sa.insert(table), [row | {key: new_job_id(), "tenant": each} for each in tenants])
-        if place.store.dialect != "sqlite":
+        if user_store.store.dialect != "sqlite":
             connection.exec_driver_sql("analyze table rota_job, rota_run, rota_ended_schedule")
 
 
@@ -242,48 +242,51 @@ def counted(store, kind, which):
 
 
 @on(POSTGRES, "mariadb")
-def test_the_lists_of_a_tenant_do_not_read_the_rows_of_others(place):
-    fill(place, ["acme"] * 5 + [f"tenant-{n % 100}" for n in range(OTHERS)])
+def test_the_lists_of_a_tenant_do_not_read_the_rows_of_others(user_store):
+    fill(user_store, ["acme"] * 5 + [f"tenant-{n % 100}" for n in range(OTHERS)])
     for kind, more in LISTS:
-        assert place.cluster.run(counted(place.store, kind, Filter(tenant="acme", **more))) < OTHERS / 10, (kind, more)
+        assert user_store.cluster.run(counted(user_store.store, kind, Filter(tenant="acme", **more))) < OTHERS / 10, (
+            kind,
+            more,
+        )
 
 
 @on("sqlite")
-def test_sqlite_reads_a_tenants_lists_from_its_index_and_one_job_by_its_id(place):
+def test_sqlite_reads_a_tenants_lists_from_its_index_and_one_job_by_its_id(user_store):
     def plans(kind, which):
         found = []
 
         @transaction()
         def explained():
-            steps, rows = place.store.find(kind, which).queries(), None
+            steps, rows = user_store.store.find(kind, which).queries(), None
             while True:
                 try:
                     query = steps.send(rows)
                 except StopIteration:
                     return
                 if ".tenant" in (text := str(query.sql)) and "WHERE" in text:
-                    whole = query.sql.compile(place.engine, compile_kwargs={"literal_binds": True})
-                    with place.engine.connect() as connection:
+                    whole = query.sql.compile(user_store.engine, compile_kwargs={"literal_binds": True})
+                    with user_store.engine.connect() as connection:
                         found.extend(row[3] for row in connection.exec_driver_sql(f"explain query plan {whole}"))
                 rows = yield query
 
-        place.cluster.run(explained())
+        user_store.cluster.run(explained())
         return " ".join(found)
 
     for kind, more in LISTS:
         assert "_tenant (tenant=?" in plans(kind, Filter(tenant="acme", **more)), (kind, more)
-    job = submit(place.cluster)
+    job = submit(user_store.cluster)
     for kind in ("timeline", "run", "dead", "history"):
         assert "(job_id=?)" in plans(kind, Filter(tenant="acme", job=job)), kind
 
 
 @on(POSTGRES)
-def test_each_day_of_history_has_an_index_that_leaves_out_runs_without_a_tenant(place):
+def test_each_day_of_history_has_an_index_that_leaves_out_runs_without_a_tenant(user_store):
     days = "select inhrelid from pg_inherits where inhparent = 'rota.history'::regclass"
     partial = (
         "select from pg_index where indrelid = inhrelid and pg_get_expr(indpred, indrelid) = '(tenant IS NOT NULL)'"
     )
-    assert place.sql(f"{days} and exists ({partial})") == place.sql(days) != []
+    assert user_store.sql(f"{days} and exists ({partial})") == user_store.sql(days) != []
 
 
 def test_postgres_keeps_the_names_of_schedules_that_have_ended_before_the_upgrade(empty_store_url):

@@ -17,12 +17,12 @@ from tests.store.stores import on
 
 
 @pytest.fixture
-def rota(place):
-    place.cluster.run(place.cluster.store.announce([HandlerRow("send", "shop", "mail", {})], ["mail"]))
-    end(place.cluster, "dead", "no", key="lost")
-    with Client.open(place.url) as client:
+def rota(user_store):
+    user_store.cluster.run(user_store.cluster.store.announce([HandlerRow("send", "shop", "mail", {})], ["mail"]))
+    end(user_store.cluster, "dead", "no", key="lost")
+    with Client.open(user_store.url) as client:
         client.submit(Call("send", {}, "mail"), every("1h"), name="hourly")
-    return lambda line: CliRunner().invoke(app, line.split(), env={"ROTA_STORE": place.url, "ROTA_DEBUG": ""})
+    return lambda line: CliRunner().invoke(app, line.split(), env={"ROTA_STORE": user_store.url, "ROTA_DEBUG": ""})
 
 
 @on("sqlite")
@@ -47,9 +47,9 @@ def test_commands_work_in_a_narrow_terminal(rota, monkeypatch, columns):
 
 @on("sqlite")
 @pytest.mark.usefixtures("rota")
-def test_top_fits_every_terminal_and_keeps_its_last_line(place, monkeypatch):
+def test_top_fits_every_terminal_and_keeps_its_last_line(user_store, monkeypatch):
     monkeypatch.setattr(Top, "_output", lambda *_: "  an indented line\nand another")
-    with Client.open(place.url) as client:
+    with Client.open(user_store.url) as client:
         top = Top(client, "", {})
         for key, foot in (*((each, "q quits") for each in "134562"), ("p", "Press y"), ("n", ""), ("enter", "")):
             top.press(key)
@@ -105,9 +105,9 @@ def test_ctrl_c_during_the_wait_for_a_result_names_the_job(rota, monkeypatch):
 
 
 @on("sqlite")
-def test_a_move_to_another_queue_names_the_command_for_the_runs_that_stay(place, rota):
+def test_a_move_to_another_queue_names_the_command_for_the_runs_that_stay(user_store, rota):
     rota("trigger hourly")
-    place.cluster.claim(place.cluster.join())
+    user_store.cluster.claim(user_store.cluster.join())
     remedy = rota("update hourly --queue post").stderr.split("`rota ")[1].split("`")[0]
     assert rota(remedy).stdout.startswith("0 jobs and 1 single run cancelled")
 

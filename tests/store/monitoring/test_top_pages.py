@@ -11,13 +11,13 @@ from tests.store.stores import POSTGRES, on
 pytestmark = on(POSTGRES, "sqlite")
 
 
-def test_top_turns_pages_and_searches_all_of_them(place, monkeypatch):
+def test_top_turns_pages_and_searches_all_of_them(user_store, monkeypatch):
     def names(*keys):
         return re.findall(r"report-\w+", " ".join(top(client, {}, "2", *keys)))
 
     monkeypatch.setattr("rota.cli.top.panes.LISTED", 2)
     every_name = [f"report-{each}" for each in "abcde"]
-    with Client.open(place.url) as client:
+    with Client.open(user_store.url) as client:
         for name in every_name:
             client.submit(send(), every("1h"), name=name)
         assert top(client, {}, "2")[-2] == "page 1: 2 of 5   n goes on"

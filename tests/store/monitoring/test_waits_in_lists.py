@@ -180,7 +180,7 @@ def test_a_redriven_run_shows_that_it_waits_for_its_turn_and_names_its_pauses(sh
     shop.submit(lambda: None, after("1h"), handler={"name": "later"}, order_key="k")
     shop.client.redrive(job)
     assert "waits for its turn" in said("runs")
-    assert "waits for its turn" in text(page(shop.place.url, "/runs"))
+    assert "waits for its turn" in text(page(shop.user_store.url, "/runs"))
     COMMANDS.main(["jobs", "--order-key", "k"], standalone_mode=False)
     assert "rota runs --order-key=k" in capsys.readouterr().err
     shop.client.pause(job)
@@ -338,19 +338,19 @@ def test_each_screen_shows_the_empty_key_of_a_limit(shop, said):
     job = held_without_a_key(shop, said)
     assert "k '': paused" in shop.client.explain(job)[0].text
     assert said("limits", "list").splitlines()[-1].split()[:2] == ["gate", "''"]
-    for screen in (said("status"), *pages(shop.place.url, "/queues")):
+    for screen in (said("status"), *pages(shop.user_store.url, "/queues")):
         assert "paused limit keys (1): ''" in screen
     assert rota("limits", "list")[0]["paused_keys"][0]["key"] == ""
 
 
 def test_the_timeline_of_a_held_run_claims_no_message(shop, said):
-    (shown,) = pages(shop.place.url, f"/job?id={held_without_a_key(shop, said)}")
+    (shown,) = pages(shop.user_store.url, f"/job?id={held_without_a_key(shop, said)}")
     assert ("a scheduler took it" in shown, "published" in shown) == (True, False)
 
 
 def test_each_list_of_runs_names_the_limit_that_holds_a_run(shop, said):
     held_without_a_key(shop, said)
-    for shown in (said("runs"), str(top(shop.client, {}, "3")), page(shop.place.url, "/runs")):
+    for shown in (said("runs"), str(top(shop.client, {}, "3")), page(shop.user_store.url, "/runs")):
         assert "limit gate: " in shown
     assert not {"waits", "label"} & rota("runs")[0].keys()
 
@@ -358,7 +358,7 @@ def test_each_list_of_runs_names_the_limit_that_holds_a_run(shop, said):
 def test_the_console_offers_no_edit_of_a_redriven_job(shop):
     _, job = redriven_in_line(shop)
     shop.client.pause(job)
-    shown, form = pages(shop.place.url, f"/job?id={job}", f"/do?do=update&id={job}")
+    shown, form = pages(shop.user_store.url, f"/job?id={job}", f"/do?do=update&id={job}")
     assert ("do=resume" in shown, "do=update" in shown) == (True, False)
     assert "was sent to a worker" in form
 
@@ -366,7 +366,7 @@ def test_the_console_offers_no_edit_of_a_redriven_job(shop):
 def test_the_consoles_list_of_a_line_has_its_redriven_jobs(shop):
     first, job = redriven_in_line(shop)
     queries = ("", "&state=waiting", "&state=paused", "&handler=later")
-    shown = pages(shop.place.url, *(f"/runs?list=upcoming&order_key=k{each}" for each in queries))
+    shown = pages(shop.user_store.url, *(f"/runs?list=upcoming&order_key=k{each}" for each in queries))
     assert [f"/job?id={job}" in each for each in shown] == [True, True, False, False]
     assert (first in shown[0], "No job matches" in shown[1]) == (True, False)
 
@@ -376,7 +376,9 @@ def test_a_confirmation_names_a_redriven_job_that_is_next_in_line(shop, behind):
     first, job = redriven_in_line(shop)
     for _ in range(behind):
         shop.submit(lambda: None, handler={"name": "last"}, order_key="k")
-    assert f"once this job has ended: fails {short(job)}" in text(page(shop.place.url, "/do", f"do=cancel&id={first}"))
+    assert f"once this job has ended: fails {short(job)}" in text(
+        page(shop.user_store.url, "/do", f"do=cancel&id={first}")
+    )
 
 
 def test_show_begins_with_the_wait_for_a_turn(shop, said):
@@ -465,4 +467,4 @@ def test_a_cancel_with_members_says_that_it_takes_no_run(shop, capsys, times):
 def test_a_confirmation_does_not_promise_the_turn_to_a_job_that_may_end_too(shop):
     first = shop.submit(lambda: None, after("1h"), handler={"name": "first"}, order_key="k")
     shop.submit(lambda: None, handler={"name": "second"}, order_key="k", needs=[first])
-    assert "unless it ends too" in text(page(shop.place.url, "/do", f"do=cancel&id={first.id}"))
+    assert "unless it ends too" in text(page(shop.user_store.url, "/do", f"do=cancel&id={first.id}"))

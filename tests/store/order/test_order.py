@@ -43,8 +43,8 @@ def event(n: int) -> None: ...
 class Line:
     """A client, a scheduler and a worker. A test begins what is due, and then chooses how each attempt ends."""
 
-    def __init__(self, place):
-        self.place, self.cluster, self.client = place, place.cluster, Client(place.store)
+    def __init__(self, user_store):
+        self.user_store, self.cluster, self.client = user_store, user_store.cluster, Client(user_store.store)
         self.scheduler, self.worker = self.cluster.join(), self.cluster.join("worker")
         self.running, self.jobs = {}, {}
 
@@ -77,10 +77,10 @@ class Line:
         return rounds
 
     def table(self, name):
-        return f"rota.{name}" if self.place.url.startswith("postgres") else f"rota_{name}"
+        return f"rota.{name}" if self.user_store.url.startswith("postgres") else f"rota_{name}"
 
     def count(self, name):
-        return self.place.sql(f"select count(*) from {self.table(name)}")[0]
+        return self.user_store.sql(f"select count(*) from {self.table(name)}")[0]
 
 
 def settle_waiters(cluster):
@@ -92,8 +92,8 @@ def settle_waiters(cluster):
 
 
 @pytest.fixture
-def line(place):
-    found = Line(place)
+def line(user_store):
+    found = Line(user_store)
     with closing(found.client):
         yield found
 
@@ -152,7 +152,7 @@ def test_the_explanation_of_a_batch_names_the_dead_job_in_front_of_its_member(li
 
 @on(POSTGRES)
 def test_a_submit_that_has_waited_too_long_for_its_key_says_so(line):
-    with psycopg.connect(line.place.url) as first, psycopg.connect(line.place.url) as second:
+    with psycopg.connect(line.user_store.url) as first, psycopg.connect(line.user_store.url) as second:
         line.submit(1, connection=first)
         second.execute("set statement_timeout = 500")
         with pytest.raises(psycopg.errors.QueryCanceled) as raised:
@@ -208,8 +208,8 @@ def test_a_sweep_mends_the_lines_of_jobs_that_have_lost_their_key_in_an_older_re
     line.submit(1, 2, 3, 4)
     line.submit(11, 12, order_key="b")
     assert line.begin() == [1, 11]
-    line.place.sql(f"update {line.table('run')} set order_key = null")
-    line.place.sql(f"delete from {line.table('job')} where id in ('{line.jobs[2]}', '{line.jobs[3]}')")
+    line.user_store.sql(f"update {line.table('run')} set order_key = null")
+    line.user_store.sql(f"delete from {line.table('job')} where id in ('{line.jobs[2]}', '{line.jobs[3]}')")
     assert (line.after(1), line.after(11, "dead")) == ([], [])
     for _ in range(3):
         line.cluster.recover(line.scheduler)
@@ -236,9 +236,9 @@ def test_an_open_submit_holds_up_only_later_submits_of_its_key(line):
     line.submit(1)
     assert line.begin() == [1]
     with (
-        line.place.engine.connect() as first,
+        line.user_store.engine.connect() as first,
         ThreadPoolExecutor(1) as pool,
-        closing(Client(line.place.store)) as other,
+        closing(Client(line.user_store.store)) as other,
     ):
         first.begin()
         line.submit(2, connection=first)
@@ -254,7 +254,7 @@ def test_an_open_submit_holds_up_only_later_submits_of_its_key(line):
 
 @on_every_store
 def test_a_submit_that_is_rolled_back_leaves_no_place(line):
-    with line.place.engine.connect() as connection:
+    with line.user_store.engine.connect() as connection:
         connection.begin()
         line.submit(1, connection=connection)
         connection.rollback()
@@ -268,7 +268,7 @@ def test_a_locked_first_job_gets_its_turn_after_the_commit_and_holds_up_no_other
     line.submit(1, 2)
     line.submit(11, 12, order_key="b")
     assert line.begin() == [1, 11]
-    with line.place.engine.begin() as connection:
+    with line.user_store.engine.begin() as connection:
         line.client.update(line.jobs[2], timeout=5, connection=connection)
         line.end(1)
         assert line.after(11) == [12]
@@ -281,7 +281,7 @@ def test_large_submits_with_the_same_keys_in_opposite_orders_do_not_deadlock(lin
     keys, both = [f"key-{n}" for n in range(1200)], threading.Barrier(2)
 
     def submit(some):
-        with line.place.engine.begin() as connection, closing(Client(line.place.store)) as client:
+        with line.user_store.engine.begin() as connection, closing(Client(line.user_store.store)) as client:
             both.wait(BOUND)
             client.submit_many([Submission(event.call(0), order_key=key) for key in some], connection=connection)
 
@@ -293,7 +293,7 @@ def test_large_submits_with_the_same_keys_in_opposite_orders_do_not_deadlock(lin
 @on(POSTGRES)
 def test_an_old_snapshot_never_takes_the_place_of_a_later_commit(line):
     line.submit(1)
-    with psycopg.connect(line.place.url) as db:
+    with psycopg.connect(line.user_store.url) as db:
         db.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
         db.execute("select 1")
         assert line.drain() == [[1]]
@@ -388,7 +388,7 @@ def test_an_added_member_that_would_wait_for_its_own_batch_is_refused(last_key):
 @on(POSTGRES)
 def test_many_submits_in_one_transaction_keep_their_order_and_seldom_update_their_lines(line):
     line.cluster.run(line.cluster.store.announce(rows_of(app), ["default"]))
-    with psycopg.connect(line.place.url) as connection:
+    with psycopg.connect(line.user_store.url) as connection:
         for n in range(0, 3000, 300):  # the client and SQL take turns
             for key in "ab":
                 line.client.submit(event.call(n), order_key=key, connection=connection)

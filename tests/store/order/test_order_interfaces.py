@@ -27,11 +27,11 @@ KEY = '-<b>Łódź\'s "7" \\ &'
 
 
 @pytest.fixture
-def line(place, monkeypatch):
-    line = Line(place)
+def line(user_store, monkeypatch):
+    line = Line(user_store)
     schema = {"type": "object", "properties": {"n": {"type": "integer"}}, "additionalProperties": False}
     queue = event.call(0).queue
-    place.cluster.run(place.store.announce([HandlerRow("event", "accounts", queue, schema)], [queue]))
+    user_store.cluster.run(user_store.store.announce([HandlerRow("event", "accounts", queue, schema)], [queue]))
     monkeypatch.setattr(common, "client", lambda _: nullcontext(line.client))
     with closing(line.client):
         yield line
@@ -75,18 +75,18 @@ def test_the_status_the_metrics_and_the_console_name_a_blocked_key(blocked, caps
     assert "rota_order_keys_blocked 1.0" in metrics
     assert [row[-4:] for row in metrics.splitlines() if row.startswith("rota_order_key_waiting{")] == [" 2.0"]
     assert re.search('^rota_order_key_stuck_seconds{order_key=".*",why="dead"} ', metrics, re.MULTILINE)
-    home = page(blocked.place.url, "/")
+    home = page(blocked.user_store.url, "/")
     assert KEY in html.unescape(home)
     assert "<b>Ł" not in home
     path, query = html.unescape(home.partition('">2 jobs wait')[0].rpartition('href="')[2]).split("?")
-    assert text(page(blocked.place.url, path, query)).count("waits for its turn") == 2
+    assert text(page(blocked.user_store.url, path, query)).count("waits for its turn") == 2
 
 
 def test_no_screen_shows_the_due_time_that_stands_for_a_turn(blocked, capsys):
     job = blocked.jobs[3]
     for words in (["show", job], ["jobs"], ["update", job, "--in", "1h"]):
         COMMANDS.main(words, standalone_mode=False)
-    shown = capsys.readouterr().out + text(page(blocked.place.url, "/job", f"id={job}"))
+    shown = capsys.readouterr().out + text(page(blocked.user_store.url, "/job", f"id={job}"))
     assert shown.count("2 ahead, 0 behind") == 2
     assert "9999-12-" not in shown
     assert "other jobs" not in shown
@@ -96,9 +96,9 @@ def test_no_screen_shows_the_due_time_that_stands_for_a_turn(blocked, capsys):
 
 def test_the_console_counts_jobs_behind_a_key_as_waiting(blocked):
     blocked.submit(4, order_key=None, when=after("1h"))
-    assert "Waiting behind an order key 2 All upcoming 3" in text(page(blocked.place.url, "/"))
-    assert page(blocked.place.url, "/runs", "list=upcoming&state=waiting").count('name="row:') == 2
-    assert '"state waiting">waiting' in page(blocked.place.url, "/job", f"id={blocked.jobs[2]}")
+    assert "Waiting behind an order key 2 All upcoming 3" in text(page(blocked.user_store.url, "/"))
+    assert page(blocked.user_store.url, "/runs", "list=upcoming&state=waiting").count('name="row:') == 2
+    assert '"state waiting">waiting' in page(blocked.user_store.url, "/job", f"id={blocked.jobs[2]}")
 
 
 def test_the_status_prints_the_same_counts_as_the_console(blocked):
@@ -108,7 +108,7 @@ def test_the_status_prints_the_same_counts_as_the_console(blocked):
 
 def test_the_state_of_a_job_does_not_depend_on_the_words_for_its_wait(blocked, monkeypatch):
     monkeypatch.setitem(AWAITED, "turn", "its place")
-    assert '"state waiting">waiting' in page(blocked.place.url, "/job", f"id={blocked.jobs[2]}")
+    assert '"state waiting">waiting' in page(blocked.user_store.url, "/job", f"id={blocked.jobs[2]}")
     assert next(job_lines(blocked.client.get(blocked.jobs[2]), {}, [])).endswith("waiting for its place")
 
 
@@ -117,18 +117,18 @@ def test_the_search_finds_an_order_key(line):
     line.drain()
     line.submit(2, 3, order_key="ann@example.com")
     for key, n in (("ended", 1), ("ann@example.com", 2)):
-        assert f"rota show {line.jobs[n]}" in page(line.place.url, "/job", urlencode({"id": key}))
+        assert f"rota show {line.jobs[n]}" in page(line.user_store.url, "/job", urlencode({"id": key}))
     for unknown in ("id=nothing", "id=", "id=a%00", f"id={'a' * 300}"):
-        assert "Not possible" in page(line.place.url, "/job", unknown)
+        assert "Not possible" in page(line.user_store.url, "/job", unknown)
 
 
 def test_a_confirmation_names_the_call_and_the_next_job(blocked):
     first, second = (f'event {short(blocked.jobs[n])} {{"n": {n}}}' for n in (1, 2))
     for which in (f"id={blocked.jobs[1]}", "rows=dead&all=yes", "cause=no+such+account&limit=1"):
-        shown = text(page(blocked.place.url, "/do", f"do=discard&{which}"))
+        shown = text(page(blocked.user_store.url, "/do", f"do=discard&{which}"))
         assert first in shown
         assert f"Next in order key {KEY!r}, once this job has ended: {second}" in shown
-    shown = text(page(blocked.place.url, "/do", f"do=cancel&id={blocked.jobs[2]}"))
+    shown = text(page(blocked.user_store.url, "/do", f"do=cancel&id={blocked.jobs[2]}"))
     assert second in shown
     assert "Next in" not in shown
 
@@ -136,6 +136,6 @@ def test_a_confirmation_names_the_call_and_the_next_job(blocked):
 def test_banners_of_problems_are_marked_and_show_commands_as_code(blocked):
     blocked.cluster.lose(blocked.scheduler, blocked.worker)
     for path, query in (("/", ""), ("/job", f"id={blocked.jobs[2]}")):
-        banners = page(blocked.place.url, path, query).partition('class="reasons"')[2].partition("</ul>")[0]
+        banners = page(blocked.user_store.url, path, query).partition('class="reasons"')[2].partition("</ul>")[0]
         assert "<code>rota " in banners
         assert not re.search("`|<li>|<b>", banners)

@@ -38,7 +38,7 @@ def test_a_job_that_was_called_off_dies_without_blocking_its_key(line, way, deat
     if death == "last attempt":
         line.end(1, "dead")
     else:
-        line.place.sql(f"update {line.table('run')} set losses = 100")
+        line.user_store.sql(f"update {line.table('run')} set losses = 100")
         line.cluster.lose(line.scheduler, line.worker)
         line.worker = line.cluster.join("worker")
     assert line.client.get(line.jobs[1]).state == "dead"
@@ -51,7 +51,7 @@ def test_a_death_does_not_wait_for_a_caller_that_calls_the_job_off(line, way):
     line.submit(1, key="first")
     line.submit(2)
     assert line.begin() == [1]
-    with psycopg.connect(line.place.url) as connection:
+    with psycopg.connect(line.user_store.url) as connection:
         call_off(line, way, connection=connection)
         assert line.after(1, "dead") == []
     line.cluster.recover(line.scheduler)
@@ -62,7 +62,7 @@ def test_a_death_does_not_wait_for_a_caller_that_calls_the_job_off(line, way):
 def test_a_sweep_frees_the_key_of_a_job_whose_replacement_shows_only_after_its_death(line):
     line.submit(1, 2)
     assert (line.begin(), line.after(1, "dead")) == ([1], [])
-    line.place.sql(f"insert into {line.table('replaced_job')} values ('{line.jobs[1]}', '{line.jobs[2]}')")
+    line.user_store.sql(f"insert into {line.table('replaced_job')} values ('{line.jobs[1]}', '{line.jobs[2]}')")
     line.cluster.recover(line.scheduler)
     assert line.begin() == [2]
 
@@ -73,7 +73,7 @@ def test_a_job_that_has_just_gone_to_sleep_again_is_stuck_since_its_time(line):
     line.submit(2)
     line.begin()
     line.end(1, "retry", seconds=600.0, redispatch=True)
-    line.place.sql(f"update {line.table('run')} set state = 'sleeping', waits_for = 'time'")
+    line.user_store.sql(f"update {line.table('run')} set state = 'sleeping', waits_for = 'time'")
     assert [each["stuck_s"] > 86_400 for each in line.client.status().stuck_keys] == [True]
 
 
@@ -98,7 +98,7 @@ def test_the_status_says_why_each_key_is_stuck(line, monkeypatch):
     for n in (2, 3, 4):
         line.end(n, "retry", seconds=600.0, redispatch=True)
     line.client.pause(line.jobs[3])
-    line.place.sql(
+    line.user_store.sql(
         f"update {line.table('run')} set state = 'sleeping', waits_for = 'time', due_at = retry_at where order_key = 'asleep'"
     )
     line.submit(10, order_key="delayed", when=after("1h"))

@@ -127,9 +127,9 @@ def test_events_that_are_off_cost_nothing(cluster):
 
 
 @on_every_store
-def test_the_oldest_events_are_dropped_if_too_many_wait(place, monkeypatch):
+def test_the_oldest_events_are_dropped_if_too_many_wait(user_store, monkeypatch):
     monkeypatch.setattr("rota.sched.store.values.MOST_EVENTS", 3)
-    cluster, scheduler, worker = place.cluster, place.cluster.join(), place.cluster.join("worker")
+    cluster, scheduler, worker = user_store.cluster, user_store.cluster.join(), user_store.cluster.join("worker")
     cluster.submit(*(cluster.job() for _ in range(5)))
     for begun in cluster.begin(worker, *cluster.claim(scheduler)):
         cluster.run(cluster.store.settle([End(begun.key, begun.fence, "dead", "broken")]))

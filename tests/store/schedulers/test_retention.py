@@ -277,10 +277,10 @@ def test_a_scheduler_without_a_history_keep_drops_only_what_the_stored_one_allow
 
 
 @on_every_store
-def test_the_status_has_the_shortest_history_keep(place):
+def test_the_status_has_the_shortest_history_keep(user_store):
     for keep in (KEEP, 10 * KEEP):
-        place.cluster.run_housekeeping(keep)
-    assert place.cluster.run(place.store.status()).history["keep_s"] == KEEP
+        user_store.cluster.run_housekeeping(keep)
+    assert user_store.cluster.run(user_store.store.status()).history["keep_s"] == KEEP
 
 
 def test_a_queue_that_was_deleted_during_a_submit_comes_back(cluster):

@@ -17,7 +17,7 @@ from rota.sched.store.postgres.create_history_days import make_days, make_histor
 from rota.sched.store.transaction import transaction
 from typer.testing import CliRunner
 
-from tests import trust
+from tests import roles
 from tests.clock import clock_of
 from tests.conftest import BOUND
 from tests.integration.terminal import Terminal
@@ -155,5 +155,5 @@ def test_a_tick_whose_success_may_be_in_a_detached_day_is_unknown(nightly, then)
 def test_a_backfill_needs_the_grants_of_a_worker_and_a_dry_run_those_of_a_reader(cluster, store_url):
     cluster.submit(cluster.job(when=cron("0 2 * * *", overlap="skip"), name="nightly"))
     for role, dry in (("reader", True), ("worker", False)):
-        with Client.open(trust.as_role(role, store_url)) as client:
+        with Client.open(roles.as_role(role, store_url)) as client:
             assert len(client.backfill("nightly", "2020-01-01", "2020-01-03", unknown=True, dry_run=dry).runs) == 3

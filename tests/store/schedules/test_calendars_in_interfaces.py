@@ -40,17 +40,17 @@ SCHEDULES = {
 
 
 @pytest.fixture
-def client(place):
-    with Client.open(place.url) as client:
+def client(user_store):
+    with Client.open(user_store.url) as client:
         client.run(client.store.announce([HandlerRow("pay", "app", "mail", {})], ["mail"]))
         client.set_calendar("office", base="DE-BE", closed={"2030-12-31": "Stocktaking"})
         yield client
 
 
 @pytest.fixture
-def rota(place, client):
+def rota(user_store, client):
     def run(*words, code=0):
-        done = CliRunner().invoke(command, words, env={"ROTA_STORE": place.url, "ROTA_DEBUG": ""})
+        done = CliRunner().invoke(command, words, env={"ROTA_STORE": user_store.url, "ROTA_DEBUG": ""})
         assert done.exit_code == code, done.output
         return done.output
 
@@ -164,25 +164,25 @@ def test_a_preview_needs_no_store_for_a_code(tmp_path, monkeypatch):
 
 
 @on("sqlite")
-def test_the_load_follows_an_own_calendar(rota, client, place):
+def test_the_load_follows_an_own_calendar(rota, client, user_store):
     client.set_calendar("fridays", weekend=["sat", "sun", "mon", "tue", "wed", "thu"])
     client.submit(PAY, cron("0 9 * * *", calendar="fridays", roll="next", start="2020-01-01"))
     client.submit(PAY, cron("0 9 * * fri"))
     found = json.loads(rota("load", "--days", "14", "--json"))
     assert (found["schedules"], {spike["fires"] for spike in found["spikes"]}) == (2, {2})
-    assert "2 schedules" in pages(place.url, "/load")[0]
+    assert "2 schedules" in pages(user_store.url, "/load")[0]
 
 
 @on("sqlite")
-def test_the_console_shows_each_kind_and_its_form_keeps_it(rota, client, place):
+def test_the_console_shows_each_kind_and_its_form_keeps_it(rota, client, user_store):
     submit_all(client)
-    listed, *others = pages(place.url, "/schedules", *(f"/job?id={name}" for name in SCHEDULES))
+    listed, *others = pages(user_store.url, "/schedules", *(f"/job?id={name}" for name in SCHEDULES))
     for words in ("Friday; At 12:30", "previous business day in office", "last business day", "every 1mo", "BYDAY=2TU"):
         assert words in listed
     assert all(each.text() in page for each, page in zip(SCHEDULES.values(), others, strict=True))
     assert all("<h2>Gaps</h2>" in page for page in others)
 
-    forms = pages(place.url, *(f"/do?do=update&id={name}" for name in SCHEDULES))
+    forms = pages(user_store.url, *(f"/do?do=update&id={name}" for name in SCHEDULES))
     for name, page in zip(SCHEDULES, forms, strict=True):
         typed = dict(re.findall(r'name="was:(cron|every|rrule|calendar|roll|business-day)" value="([^"]*)"', page))
         assert len(typed) in {1, 3}

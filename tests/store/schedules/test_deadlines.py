@@ -23,21 +23,21 @@ SOON = 0.001
 
 
 @pytest.fixture
-def client(place):
+def client(user_store):
     page = {"handler": "page", "queue": "alerts", "parameter": "late"}
     rows = [HandlerRow("pay", "shop", "mail", {}, {"on_dead": {"own_late": page}})]
-    place.cluster.run(place.store.announce(rows, ["mail"]))
-    with Client.open(place.url) as client:
+    user_store.cluster.run(user_store.store.announce(rows, ["mail"]))
+    with Client.open(user_store.url) as client:
         yield client
 
 
-def check(place, schedulers=1):
+def check(user_store, schedulers=1):
     """Returns the arguments of all alerts so far."""
 
     async def one():
-        connection = place.store.async_connection("test")
+        connection = user_store.store.async_connection("test")
         try:
-            await late_alerts.check_deadlines(place.store, connection)
+            await late_alerts.check_deadlines(user_store.store, connection)
         finally:
             await connection.close()
 
@@ -46,7 +46,9 @@ def check(place, schedulers=1):
 
     time.sleep(2 * SOON)
     asyncio.run(together())
-    return [place.cluster.future(job["id"])["args"]["late"] for job in place.cluster.find("job", queue="alerts")]
+    return [
+        user_store.cluster.future(job["id"])["args"]["late"] for job in user_store.cluster.find("job", queue="alerts")
+    ]
 
 
 def run(cluster, *kinds):
@@ -60,8 +62,8 @@ def run(cluster, *kinds):
 
 
 @on_every_store
-def test_each_late_run_is_reported_once_and_no_other_is(place, client):
-    cluster, names = place.cluster, ("slow", "dead", "running", "stopped")
+def test_each_late_run_is_reported_once_and_no_other_is(user_store, client):
+    cluster, names = user_store.cluster, ("slow", "dead", "running", "stopped")
     late = {name: client.submit(PAY, deadline=SOON, tenant="acme").id for name in names}
     punctual = client.submit(PAY, deadline="1h").id
     time.sleep(2 * SOON)
@@ -69,7 +71,7 @@ def test_each_late_run_is_reported_once_and_no_other_is(place, client):
     client.cancel(late.pop("stopped"), running=True)
     late["unclaimed"] = client.submit(PAY, deadline=cluster.now()).id
     client.cancel(client.submit(PAY, deadline=SOON).id)
-    found = check(place, schedulers=3)
+    found = check(user_store, schedulers=3)
     assert sorted(each["job_id"] for each in found) == sorted(late.values())
     assert [[*each["args"].items()] for each in found] == [[*PAY.args.items()]] * 4
     reasons = {each["job_id"]: each["reason"] for each in found}
@@ -78,7 +80,7 @@ def test_each_late_run_is_reported_once_and_no_other_is(place, client):
         assert (job["tenant"], job["policy"]["priority"]) == (None, 9)
     client.redrive(late["dead"])
     client.update(late["unclaimed"], arg={"z": 2})
-    assert len(check(place)) == 4
+    assert len(check(user_store)) == 4
     ended = {each["job_id"]: each["ended"] for each in client.status().late}
     assert ended == {job: name == "slow" for name, job in late.items()}
     assert [len(client.get(job).late) for job in (late["slow"], punctual)] == [1, 0]
@@ -89,91 +91,91 @@ def test_each_late_run_is_reported_once_and_no_other_is(place, client):
 
 
 @on_every_store
-def test_many_late_runs_are_explained_together(place, client, monkeypatch):
+def test_many_late_runs_are_explained_together(user_store, client, monkeypatch):
     monkeypatch.setattr(late_alerts, "FOLLOWED", 0)
     large = Call("pay", {"text": "x" * 2 * LARGE}, "mail")
     jobs = {client.submit(call, deadline=SOON).id: call.args for call in (PAY, PAY, PAY, large)}
     time.sleep(2 * SOON)
-    run(place.cluster, "succeeded", "dead")
+    run(user_store.cluster, "succeeded", "dead")
     client.pause(paused := client.submit(PAY, deadline=SOON).id, reason="the bank is down")
-    found = {each["job_id"]: each for each in check(place)}
+    found = {each["job_id"]: each for each in check(user_store)}
     assert {job: each["args"] for job, each in found.items()} == {**jobs, paused: PAY.args}
     words = (" took ", " failed for good ", " on worker ", " on worker ", "the bank is down")
     assert [word for word, job in zip(words, [*jobs, paused], strict=True) if word not in found[job]["reason"]] == []
 
 
 @on_every_store
-def test_a_schedule_has_one_alert_for_its_missed_ticks_and_one_for_an_extra_run(place, client):
+def test_a_schedule_has_one_alert_for_its_missed_ticks_and_one_for_an_extra_run(user_store, client):
     job = client.submit(PAY, every("1h"), name="hourly", deadline="10m").id
-    assert check(place) == []
-    place.cluster.testbed.pass_time(5.5 * 3600)
-    (alert,) = check(place)
+    assert check(user_store) == []
+    user_store.cluster.testbed.pass_time(5.5 * 3600)
+    (alert,) = check(user_store)
     assert (alert["name"], alert["ticks"], alert["overdue"]) == ("hourly", 5, False)
-    place.cluster.claim(place.cluster.join(), closed=["alerts"])
+    user_store.cluster.claim(user_store.cluster.join(), closed=["alerts"])
     client.update(job, deadline=SOON)
     extra = client.trigger(job).key
-    assert [each["scheduled_for"] for each in check(place) if each != alert] == [extra.scheduled_for]
+    assert [each["scheduled_for"] for each in check(user_store) if each != alert] == [extra.scheduled_for]
 
 
 @on_every_store
-def test_a_job_that_takes_over_the_arguments_of_a_later_submit_takes_its_deadline(place, client):
+def test_a_job_that_takes_over_the_arguments_of_a_later_submit_takes_its_deadline(user_store, client):
     how = {"key": "sync", "on_conflict": "replace", "max_delay": SOON}
     job = client.submit(PAY, **how).id
-    place.cluster.claim(place.cluster.join())
+    user_store.cluster.claim(user_store.cluster.join())
     time.sleep(2 * SOON)
     assert client.submit(PAY, deadline=SOON, **how).id == job
-    assert [each["job_id"] for each in check(place)] == [job]
+    assert [each["job_id"] for each in check(user_store)] == [job]
 
 
 @on_every_store
-def test_an_overdue_schedule_calls_the_same_handler(place, client):
+def test_an_overdue_schedule_calls_the_same_handler(user_store, client):
     client.submit(PAY, every("1d"), name="nightly", expect="26h")
-    place.cluster.run_housekeeping()
-    place.cluster.testbed.pass_time(27 * 3600)
-    place.cluster.run_housekeeping()
-    assert [(each["name"], each["overdue"]) for each in check(place)] == [("nightly", True)]
+    user_store.cluster.run_housekeeping()
+    user_store.cluster.testbed.pass_time(27 * 3600)
+    user_store.cluster.run_housekeeping()
+    assert [(each["name"], each["overdue"]) for each in check(user_store)] == [("nightly", True)]
     assert client.status().late == []
 
 
 @on_every_store
-def test_an_erase_takes_the_alerts_of_the_tenant_and_housekeeping_the_old_reports(place, client):
+def test_an_erase_takes_the_alerts_of_the_tenant_and_housekeeping_the_old_reports(user_store, client):
     client.submit(PAY, deadline=SOON, tenant="acme")
-    client.submit(PAY, at(place.cluster.now() + timedelta(days=9)), deadline="1h", tenant="acme")
+    client.submit(PAY, at(user_store.cluster.now() + timedelta(days=9)), deadline="1h", tenant="acme")
     other = client.submit(PAY, deadline=SOON).id
-    assert len(check(place)) == 2
+    assert len(check(user_store)) == 2
     client.erase(tenant="acme")
-    assert [each["job_id"] for each in check(place)] == [other]
-    assert place.cluster.run(next_check(place.store)) is None
+    assert [each["job_id"] for each in check(user_store)] == [other]
+    assert user_store.cluster.run(next_check(user_store.store)) is None
     for left in (1, 0):
-        place.cluster.run(forget_late(place.store, -2 * 86_400))
-        assert place.sql(f"select count(*) from {place.store.prefix}late") == [left]
+        user_store.cluster.run(forget_late(user_store.store, -2 * 86_400))
+        assert user_store.sql(f"select count(*) from {user_store.store.prefix}late") == [left]
         if left:
             client.cancel(other)
 
 
 @on("postgres")
-def test_a_success_that_commits_after_the_deadline_is_punctual(place, client):
+def test_a_success_that_commits_after_the_deadline_is_punctual(user_store, client):
     job = client.submit(PAY, deadline="1h").id
-    (begun,) = run(place.cluster)
-    with psycopg.connect(place.url) as connection:
-        place.store.run_on(connection, place.store.settle([End(begun.key, begun.fence, "succeeded")]))
-        place.cluster.testbed.sql(
+    (begun,) = run(user_store.cluster)
+    with psycopg.connect(user_store.url) as connection:
+        user_store.store.run_on(connection, user_store.store.settle([End(begun.key, begun.fence, "succeeded")]))
+        user_store.cluster.testbed.sql(
             "update rota.watch set due_at = now(), policy = json_build_object('deadline', now()) where job_id = %s", job
         )
-        assert check(place) == []
-    assert check(place) == []
-    assert place.cluster.run(next_check(place.store)) is None
+        assert check(user_store) == []
+    assert check(user_store) == []
+    assert user_store.cluster.run(next_check(user_store.store)) is None
 
 
 @on_every_store
-async def test_a_deploy_gives_stored_schedules_the_options_of_their_handler(place, client):
-    defaults = HandlerDefaults(place.store, place.store.async_connection("test"))
+async def test_a_deploy_gives_stored_schedules_the_options_of_their_handler(user_store, client):
+    defaults = HandlerDefaults(user_store.store, user_store.store.async_connection("test"))
     plain, paused = (client.submit(PAY, every("1d"), name=name).id for name in ("plain", "paused"))
     own, once = client.submit(PAY, every("1d"), deadline="5m", priority=2).id, client.submit(PAY).id
     client.pause(paused)
 
     async def deploy(**options):
-        place.cluster.run(place.store.announce([HandlerRow("pay", "shop", "mail", {}, options)], ["mail"]))
+        user_store.cluster.run(user_store.store.announce([HandlerRow("pay", "shop", "mail", {}, options)], ["mail"]))
         await defaults.check()
         policies = [client.get(job).job["policy"] or {} for job in (plain, paused, own, once)]
         return [(each.get("priority"), each.get("deadline")) for each in policies]
@@ -192,10 +194,10 @@ async def test_a_deploy_gives_stored_schedules_the_options_of_their_handler(plac
 
 
 @on_every_store
-def test_a_schedule_that_is_older_than_the_deadline_of_its_handler_is_reported(place, client):
+def test_a_schedule_that_is_older_than_the_deadline_of_its_handler_is_reported(user_store, client):
     job = client.submit(PAY, every(0.1)).id
     options = {"deadline": SOON, "on_dead": {"own_late": {"handler": "page", "queue": "alerts", "parameter": "late"}}}
-    place.cluster.run(place.store.announce([HandlerRow("pay", "shop", "mail", {}, options)], ["mail"]))
-    assert place.cluster.run(follow_handler(place.store, job))
+    user_store.cluster.run(user_store.store.announce([HandlerRow("pay", "shop", "mail", {}, options)], ["mail"]))
+    assert user_store.cluster.run(follow_handler(user_store.store, job))
     time.sleep(0.2)
-    assert {each["job_id"] for each in check(place)} == {job}
+    assert {each["job_id"] for each in check(user_store)} == {job}

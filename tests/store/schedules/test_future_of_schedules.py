@@ -35,8 +35,8 @@ def sleeping(shop, **options):
     return job
 
 
-def rota(place, line):
-    return CliRunner().invoke(command, line.split(), env={"ROTA_STORE": place.url, "ROTA_DEBUG": ""}).output
+def rota(user_store, line):
+    return CliRunner().invoke(command, line.split(), env={"ROTA_STORE": user_store.url, "ROTA_DEBUG": ""}).output
 
 
 # The next ticks.
@@ -65,8 +65,8 @@ def test_a_paused_schedule_answers_as_if_it_were_resumed_now(shop, misfire, hour
 
 
 @on("sqlite")
-async def test_a_job_that_runs_once_has_one_tick(place):
-    async with AsyncClient.open(place.url) as client:
+async def test_a_job_that_runs_once_has_one_tick(user_store):
+    async with AsyncClient.open(user_store.url) as client:
         job = await client.submit(SEND, after("1h"))
         at = (await client.get(job)).job["scheduled_for"]
         assert await client.next_ticks(job, 5) == [datetime.fromisoformat(at)]
@@ -128,7 +128,9 @@ def test_the_current_run_keeps_its_retries_and_children():
 def test_the_run_of_a_paused_schedule_waits_for_a_resume(shop):
     job = sleeping(shop)
     shop.client.pause(job, by="ann")
-    assert "1 current run not cancelled; it waits for `rota resume" in rota(shop.place, "cancel payroll --future-only")
+    assert "1 current run not cancelled; it waits for `rota resume" in rota(
+        shop.user_store, "cancel payroll --future-only"
+    )
     assert (shop.run(601), shop.client.get(job).state) == ([], "paused")
     shop.client.resume("payroll")
     assert [*shop.run(2), *shop.run(2)] == ["succeeded"]
@@ -159,7 +161,7 @@ def test_an_upsert_starts_the_schedule_again_with_its_runs_left(shop):
 def test_the_cancel_joins_the_transaction_of_its_caller(shop):
     job = sleeping(shop)
     for end, is_there in ((sa.Connection.rollback, True), (sa.Connection.commit, False)):
-        with shop.place.engine.connect() as connection:
+        with shop.user_store.engine.connect() as connection:
             assert shop.client.cancel(job, future_only=True, connection=connection).remaining == 1
             end(connection)
         assert bool(shop.client.get(job).job) == is_there
@@ -208,7 +210,9 @@ def test_an_amqp_command_ends_the_future(shop):
 @on("sqlite")
 def test_the_console_offers_future_only_for_schedules(shop):
     job, once = sleeping(shop), shop.client.submit(SEND, after("1d"))
-    page, *forms = pages(shop.place.url, f"/job?id={job.id}", *(f"/do?do=cancel&id={each.id}" for each in (job, once)))
+    page, *forms = pages(
+        shop.user_store.url, f"/job?id={job.id}", *(f"/do?do=cancel&id={each.id}" for each in (job, once))
+    )
     assert ['name="future-only"' in each for each in forms] == [True, False]
     assert ["cancel", "--future-only", job.id] in buttons(page, "cancel", **{"future-only": "on"})
 
@@ -227,13 +231,13 @@ def test_explain_offers_a_trigger_only_while_no_run_is_under_way(shop):
 @on_every_store
 def test_a_trigger_names_the_limits_of_its_run(shop):
     shop.client.submit(SEND, every("1h"), name="hourly", tenant="acme")
-    rota(shop.place, "limits set tenant:other --running 1")
-    assert "runs now, as" in rota(shop.place, "trigger hourly")
-    rota(shop.place, "limits set tenant:acme --running 1")
-    assert "runs as soon as limit tenant:acme allows it" in rota(shop.place, "trigger hourly")
+    rota(shop.user_store, "limits set tenant:other --running 1")
+    assert "runs now, as" in rota(shop.user_store, "trigger hourly")
+    rota(shop.user_store, "limits set tenant:acme --running 1")
+    assert "runs as soon as limit tenant:acme allows it" in rota(shop.user_store, "trigger hourly")
 
 
 @on("sqlite")
 def test_load_looks_a_month_ahead(shop):
     shop.client.submit(SEND, every("7d"))
-    assert "4 fires in the 31 days" in rota(shop.place, "load --days 31")
+    assert "4 fires in the 31 days" in rota(shop.user_store, "load --days 31")

@@ -134,9 +134,9 @@ def test_a_month_keeps_its_day_when_the_schedule_gets_another_handler():
 
 
 @on_every_store
-def test_each_store_keeps_the_nominal_date_through_a_redrive_a_backfill_and_an_edit(place):
+def test_each_store_keeps_the_nominal_date_through_a_redrive_a_backfill_and_an_edit(user_store):
     cluster, app = (
-        place.cluster,
+        user_store.cluster,
         payroll(replace(PAYROLL, misfire="run_earliest", overlap="wait"), closed=["2025-10-31"]),
     )
     scheduler, worker = cluster.join(), cluster.join("worker")
@@ -147,10 +147,10 @@ def test_each_store_keeps_the_nominal_date_through_a_redrive_a_backfill_and_an_e
         cluster.run(cluster.store.settle([End(begun.key, begun.fence, outcome, **more)]))
         return begun.key.scheduled_for[:10], json.loads(begun.policy)["nominal_date"]
 
-    with Client.open(place.url) as client:
+    with Client.open(user_store.url) as client:
         client.apply(app)
         past, table = "'2025-05-30T15:00:00.000000Z'", f"{cluster.store.prefix}job"
-        place.sql(f"update {table} set scheduled_for = {past}, next_run_at = {past}, zone_data = null")
+        user_store.sql(f"update {table} set scheduled_for = {past}, next_run_at = {past}, zone_data = null")
         assert run("dead", reason="the bank is down") == ("2025-05-30", "2025-05-31")
         client.redrive("payroll")
         assert run() == ("2025-05-30", "2025-05-31")

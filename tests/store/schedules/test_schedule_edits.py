@@ -60,7 +60,7 @@ def ticks(schedule, since, until):
 async def test_each_tick_runs_once_despite_changes_at_any_time(year, seed):
     """Without `_settle` in `amend` (sched/timing/edit.py) ticks that wait for their jitter or are due right now are lost.
 
-    With `place.cursor` instead of the first tick after now, the new schedule waits for the old one's next tick.
+    With `timing.cursor` instead of the first tick after now, the new schedule waits for the old one's next tick.
     """
     draw = random.Random(seed)
     await year.begin()

@@ -12,7 +12,7 @@ from rota.sched.store.values import NewNode
 from rota.workers.hosted.reports import is_of_host
 from rota.workers.keep_schedules import ScheduleKeeper
 
-from tests import trust
+from tests import roles
 
 
 def version(name="shop", **schedules):
@@ -60,7 +60,7 @@ def deployment(request, tmp_path):
     if request.param == "sqlite":
         SqlStore(url := f"sqlite:///{tmp_path}/jobs.db").migrate()
     else:
-        url = trust.as_role("worker", request.getfixturevalue("store_url"))
+        url = roles.as_role("worker", request.getfixturevalue("store_url"))
     with Client(open_store(url), "ann") as client:
         yield Deployment(client)
 

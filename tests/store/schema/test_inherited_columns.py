@@ -94,8 +94,8 @@ def has(row, values):
 
 @on_every_store
 @pytest.mark.parametrize("origin", ["job", "tick", "trigger"])
-def test_a_run_keeps_the_columns_of_its_job_through_death_and_redrive(place, origin):
-    cluster = place.cluster
+def test_a_run_keeps_the_columns_of_its_job_through_death_and_redrive(user_store, origin):
+    cluster = user_store.cluster
     job_id, values = submitted(cluster, **{} if origin == "job" else {"when": every("1h", max_runs=1)})
     if origin == "tick":
         cluster.testbed.pass_time(3601)
@@ -112,8 +112,8 @@ def test_a_run_keeps_the_columns_of_its_job_through_death_and_redrive(place, ori
 
 
 @on_every_store
-def test_each_tie_of_a_job_has_its_own_column_and_shows_in_its_policy(place):
-    cluster, before = place.cluster, new_job_id()
+def test_each_tie_of_a_job_has_its_own_column_and_shows_in_its_policy(user_store):
+    cluster, before = user_store.cluster, new_job_id()
     tied = replace(TIED, after=before, needs="end")
     cluster.submit(job := cluster.job(policy=tied))
     cluster.change(job.id, Update("ann", parts={"timeout": 8}))
@@ -129,8 +129,8 @@ def test_each_tie_of_a_job_has_its_own_column_and_shows_in_its_policy(place):
 
 
 @on_every_store
-def test_a_tick_that_never_runs_keeps_the_columns_of_its_job(place):
-    cluster = place.cluster
+def test_a_tick_that_never_runs_keeps_the_columns_of_its_job(user_store):
+    cluster = user_store.cluster
     cancelled, values = submitted(cluster, when=after("1d"))
     cluster.cancel(cancelled)
     submitted(cluster, when=every("1h", misfire="skip"))

@@ -48,4 +48,4 @@ def test_an_agent_streams_writes_once_and_is_cleaned_up_after_its_cancel(shop, m
     assert shop.run() == ["succeeded"]
     *words, end = shop.client.stream(job)
     assert ("".join(item.value for item in words), end.value["outcome"]) == ("all done", "cancelled")
-    assert (seen, shop.place.charges()) == (["sk-1234", 3], [1])
+    assert (seen, shop.user_store.charges()) == (["sk-1234", 3], [1])

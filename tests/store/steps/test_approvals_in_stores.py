@@ -71,7 +71,7 @@ def test_an_async_client_decides_for_the_run_of_a_schedule(shop):
     job = asleep(shop, every("1d"))
 
     async def decide():
-        async with AsyncClient.open(shop.place.url) as client:
+        async with AsyncClient.open(shop.user_store.url) as client:
             return [(await client.deny(job, each.id)).left async for each in client.approvals()]
 
     assert shop.loop.run(decide()) == [2, 1]
@@ -79,7 +79,7 @@ def test_an_async_client_decides_for_the_run_of_a_schedule(shop):
 
 def test_a_decision_in_a_transaction_of_the_caller_counts_with_its_commit(shop):
     job = asleep(shop)
-    with shop.place.engine.connect() as connection:
+    with shop.user_store.engine.connect() as connection:
         shop.client.approve(job, "a1", connection=connection)
         connection.rollback()
         shop.client.deny(job, "a2", connection=connection)
@@ -93,7 +93,7 @@ def test_a_decision_that_is_overtaken_after_its_check_is_not_reported_as_made(sh
 
     def overtaken(*request):
         monkeypatch.setattr(approvals, "send_signal", send)
-        with closing(Client(shop.place.store)) as other:
+        with closing(Client(shop.user_store.store)) as other:
             if rival == "deny":
                 other.deny(job, "a1")
             elif rival == "signal":

@@ -15,17 +15,17 @@ pytestmark = on_every_store
 shop = test_steps.shop
 
 
-def asleep(place, *waits, seconds=None):
-    flow = _Flow(place.cluster)
+def asleep(user_store, *waits, seconds=None):
+    flow = _Flow(user_store.cluster)
     for n, signals in enumerate(waits):
         flow.wait(f"wait {n}", *signals, seconds=seconds, number=n)
     flow.sleep(*(f"wait {n}" for n in range(len(waits))))
     return flow
 
 
-def test_a_wait_that_has_timed_out_is_neither_listed_nor_cancelled(place):
-    flow = asleep(place, ["go"], seconds=3600)
-    with Client(place.store) as client:
+def test_a_wait_that_has_timed_out_is_neither_listed_nor_cancelled(user_store):
+    flow = asleep(user_store, ["go"], seconds=3600)
+    with Client(user_store.store) as client:
         client.pause(flow.id)
         assert client.cancel(awaits="go", dry_run=True).targets
         assert list(client.runs(awaits="go", recent=True))
@@ -48,35 +48,35 @@ def test_a_wait_that_has_timed_out_is_neither_listed_nor_cancelled(place):
         ("a a ab", "ab", "a"),
     ],
 )
-def test_each_signal_ends_one_wait(place, waits, sent, awaited):
-    flow = asleep(place, *waits.split())
+def test_each_signal_ends_one_wait(user_store, waits, sent, awaited):
+    flow = asleep(user_store, *waits.split())
     for name in sent:
         flow.signal(name)
-    assert "".join(name for name in "ab" if place.cluster.find("run", awaits=name)) == awaited
+    assert "".join(name for name in "ab" if user_store.cluster.find("run", awaits=name)) == awaited
 
 
-def test_a_wait_that_has_timed_out_leaves_a_later_signal_to_another(place):
-    flow = _Flow(place.cluster)
+def test_a_wait_that_has_timed_out_leaves_a_later_signal_to_another(user_store):
+    flow = _Flow(user_store.cluster)
     flow.wait("short", "go", seconds=60)
     flow.wait("long", "go", number=2)
-    place.cluster.testbed.pass_time(61)
+    user_store.cluster.testbed.pass_time(61)
     flow.signal("go")
-    assert not place.cluster.find("run", awaits="go")
+    assert not user_store.cluster.find("run", awaits="go")
 
 
 @pytest.mark.parametrize("name", ['say "no', "a\\b", "a\r\n\tb", "Łódź 🙂"])
-def test_a_name_that_json_escapes_ends_its_wait(place, name):
-    flow = asleep(place, ["yes", name])
+def test_a_name_that_json_escapes_ends_its_wait(user_store, name):
+    flow = asleep(user_store, ["yes", name])
     flow.signal("no")
     flow.signal("YES")
-    assert place.cluster.find("run", awaits=name)
+    assert user_store.cluster.find("run", awaits=name)
     flow.signal(name)
-    assert not place.cluster.find("run", awaits="yes")
+    assert not user_store.cluster.find("run", awaits="yes")
 
 
 @pytest.mark.parametrize(("end", "kind"), [("dead", "dead"), ("succeeded", "history")])
-def test_an_ended_run_is_judged_at_its_end(place, end, kind):
-    cluster, flow = place.cluster, _Flow(place.cluster)
+def test_an_ended_run_is_judged_at_its_end(user_store, end, kind):
+    cluster, flow = user_store.cluster, _Flow(user_store.cluster)
     flow.wait("short", "late", seconds=60)
     flow.wait("long", "go", seconds=600, number=2)
     cluster.testbed.pass_time(61)
@@ -89,33 +89,33 @@ def test_an_ended_run_is_judged_at_its_end(place, end, kind):
         assert not cluster.find("dead")
 
 
-def test_two_waits_with_the_same_number_need_two_signals(place):
-    flow = _Flow(place.cluster)
+def test_two_waits_with_the_same_number_need_two_signals(user_store):
+    flow = _Flow(user_store.cluster)
     flow.wait("before a deploy", "go")
     flow.wait("after it", "go")
     flow.signal("go")
-    assert place.cluster.find("run", awaits="go")
+    assert user_store.cluster.find("run", awaits="go")
 
 
-def test_the_filter_agrees_with_the_waits_that_stay_open(place):
+def test_the_filter_agrees_with_the_waits_that_stay_open(user_store):
     chance = random.Random(88)
     for _ in range(25):
-        flow = _Flow(place.cluster)
+        flow = _Flow(user_store.cluster)
         waits = list(enumerate(chance.sample("abc", chance.randint(1, 2)) for _ in range(chance.randint(2, 4))))
         for n, names in waits:
             flow.wait(f"wait {n}", *names, number=n)
         for name in (sent := chance.choices("abc", k=len(waits))):
             flow.signal(name)
-        listed = {name for name in "abc" if place.cluster.find("run", awaits=name, job=flow.id)}
+        listed = {name for name in "abc" if user_store.cluster.find("run", awaits=name, job=flow.id)}
         left = [names for n, names in waits if flow.wait(f"wait {n}", *names, number=n) == "open"]
         assert listed == set().union(*left), (waits, sent)
 
 
-def test_a_limit_counts_only_the_runs_that_still_wait(place):
-    first, waiting, last = (asleep(place, ["go"]) for _ in range(3))
+def test_a_limit_counts_only_the_runs_that_still_wait(user_store):
+    first, waiting, last = (asleep(user_store, ["go"]) for _ in range(3))
     first.signal("go")
     last.signal("go")
-    assert [run["job_id"] for run in place.cluster.find("run", awaits="go", limit=1)] == [waiting.id]
+    assert [run["job_id"] for run in user_store.cluster.find("run", awaits="go", limit=1)] == [waiting.id]
 
 
 @pytest.mark.parametrize("together", [True, False], ids=["together", "one by one"])

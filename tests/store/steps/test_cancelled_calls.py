@@ -194,6 +194,6 @@ def test_a_cancel_in_the_transaction_of_its_caller_takes_the_children_along(shop
 
     job = shop.submit(flow)
     settle(shop)
-    with shop.place.engine.begin() as connection:
+    with shop.user_store.engine.begin() as connection:
         shop.client.cancel(job, connection=connection)
     assert states(shop, job) == ["cancelled"]

@@ -208,7 +208,10 @@ def test_a_block_can_read_but_not_write(shop, awaited):
     assert event_loop.run_in(shop.loop, DeployCheck(shop.client, shop.app).run()) == []
     statements.append(sa.text(INSERT))
     (found,) = event_loop.run_in(shop.loop, DeployCheck(shop.client, shop.app).run())
-    assert ("readonly" in found.reason.lower().replace("-", "").replace(" ", ""), shop.place.charges()) == (True, [])
+    assert ("readonly" in found.reason.lower().replace("-", "").replace(" ", ""), shop.user_store.charges()) == (
+        True,
+        [],
+    )
 
 
 renamed, same = refund(["pay back", "wait"], []), refund(["pay", "wait"], [])

@@ -172,7 +172,7 @@ def test_a_caller_can_get_all_outcomes(shop, day):
     for attempt in shop.begin():
         if attempt.handler.name == "large":  # a worker of 0.6 drops a large result, and stores why
             shop.cluster.run(
-                shop.place.store.settle([attempt.end("succeeded", "the result was not stored", error="{}")])
+                shop.user_store.store.settle([attempt.end("succeeded", "the result was not stored", error="{}")])
             )
         else:
             shop.worker.end(attempt, *shop.call(attempt))
@@ -1096,8 +1096,8 @@ def test_a_run_without_stored_turns_leaves_its_path_only_if_it_is_still_wanted(s
 
     job = shop.submit(flow)
     settle(shop)
-    table = "rota.step" if shop.place.url.startswith("postgres") else "rota_step"
-    shop.place.sql(f"update {table} set outcome_number = null, after_outcome = null, number = number + 1")
+    table = "rota.step" if shop.user_store.url.startswith("postgres") else "rota_step"
+    shop.user_store.sql(f"update {table} set outcome_number = null, after_outcome = null, number = number + 1")
     assert (settle(shop, 61), shop.calls) == (["dead"], ["invoice"])
     assert "has called step 'invoice' before" in death(shop, job)
     shop.client.redrive(job, still_wanted=True)

@@ -13,8 +13,8 @@ pytestmark = on(POSTGRES, "sqlite", "mariadb")
 
 
 @pytest.fixture
-def shop(place):
-    with closing(Shop(place)) as shop:
+def shop(user_store):
+    with closing(Shop(user_store)) as shop:
         yield shop
 
 
@@ -36,7 +36,7 @@ def test_a_parent_is_cleaned_up_after_its_child_and_its_page_leads_to_that_job(s
     job = shop.submit(parent, handler={"on_cancel": tidy})
     assert [*shop.run(), *shop.run()] == ["sleep", "sleep"]
     shop.client.cancel(job)
-    assert f"/job?id={shop.client.get(job).clean_up}" in page(shop.place.url, "/job", f"id={job.id}")
+    assert f"/job?id={shop.client.get(job).clean_up}" in page(shop.user_store.url, "/job", f"id={job.id}")
     for seconds in (0, 60):
         shop.run(seconds)
     assert repr(heard) == repr([("child", {"hold": {"z": 1, "a": 2}}), ("parent", {})])

@@ -163,8 +163,8 @@ def test_explain_offers_only_a_redrive_that_is_safe_and_works(shop, way, end):  
     elif end == "discarded" and way != "returned":
         shop.client.discard(last)
     elif end == "committed":  # as a worker of 0.6 stores it
-        table = "rota.dead" if shop.place.store.dialect == "postgresql" else "rota_run"
-        shop.place.sql(f"""update {table} set errors = '[{{"after_commit": true}}]' where handler = 'ship'""")
+        table = "rota.dead" if shop.user_store.store.dialect == "postgresql" else "rota_run"
+        shop.user_store.sql(f"""update {table} set errors = '[{{"after_commit": true}}]' where handler = 'ship'""")
     settle(shop)
     _, verb, _ = remedy(shop, job).split()
     helps = end == "dead" and way != "returned"

@@ -22,11 +22,11 @@ shop, day = test_steps.shop, test_children.day
 
 def fill(shop, job, number, taken=0):
     """Gives a job signals as an earlier release has stored them, without numbers."""
-    on_postgres = shop.place.engine.name == "postgresql"
+    on_postgres = shop.user_store.engine.name == "postgresql"
     table, key, at = ("rota.signal", "key", "timestamptz ") if on_postgres else ("rota_signal", "signal_key", "")
     digits = " union all ".join(f"select {n} as n" for n in range(100))
     then = f"{at}'2020-01-01T00:00:00.000000Z'"
-    shop.place.sql(
+    shop.user_store.sql(
         f"""insert into {table} (job_id, {key}, signal_name, value, sent_at, checked_at, sent_by, taken_by)
         select '{job}', n, 'message', '1', {then}, {then}, 'ann', case when n < {taken} then 'a wait' end
         from (select a.n * 100 + b.n as n from ({digits}) a, ({digits}) b) x where n < {number}"""
@@ -35,7 +35,7 @@ def fill(shop, job, number, taken=0):
 
 @on_every_store
 def test_a_signal_is_sent_and_taken_without_reading_the_others(shop):
-    job, store = shop.submit(waits).id, shop.place.store
+    job, store = shop.submit(waits).id, shop.user_store.store
     fill(shop, job, 1500, taken=700)
     shop.client.signal(job, "message")
     key, ticks = RunKey(job, "2020-01-01T00:00:00.000000Z"), []
@@ -74,7 +74,7 @@ def test_a_job_takes_signals_up_to_the_limit_and_again_once_some_are_gone(shop):
         with pytest.raises(Refused, match="already has 10000 signals"):
             shop.client.signal(job, "go")
         assert shop.client.signal(job, "go", key=last).duplicate
-        forget = transaction()(shop.place.store.forget_steps)
+        forget = transaction()(shop.user_store.store.forget_steps)
         shop.cluster.run(forget(RunKey(job, "2020-01-01T00:00:00.000000Z"), ["a wait"], give_back=False))
 
 

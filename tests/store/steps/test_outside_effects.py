@@ -58,7 +58,7 @@ def cut_off(shop):
     (attempt,) = shop.begin()
     shop.call(attempt)
     lost = attempt.end("release", error=entry(1, "WorkerCutOff", "its worker is gone"), redispatch=True)
-    shop.cluster.run(shop.place.store.settle([lost]))
+    shop.cluster.run(shop.user_store.store.settle([lost]))
 
 
 def assert_one_path(shop, job, where):
@@ -207,7 +207,7 @@ def test_a_refund_in_a_transaction_counts(shop, day, block, where):
                 raise errors.pop()
             ctx.step("ship", shop.calls.append, "ship")
         except ConnectionError:
-            with shop.place.engine.begin() if block == "own" else ctx.transaction(checkpoint=1) as connection:
+            with shop.user_store.engine.begin() if block == "own" else ctx.transaction(checkpoint=1) as connection:
                 shop.client.submit(day.call(9), connection=connection)
             raise
 
@@ -260,7 +260,7 @@ def test_only_a_refund_on_another_connection_survives_the_rollback_of_a_block(sh
                 int("none")
             except ValueError:
                 if way == "own connection":
-                    with shop.place.engine.begin() as own:
+                    with shop.user_store.engine.begin() as own:
                         shop.client.submit(day.call(9), connection=own)
                 else:
                     (ctx if way == "ctx" else shop.client).submit(day.call(9))
@@ -292,7 +292,7 @@ def test_a_submit_through_a_session_of_the_block_rolls_back_and_so_is_retried(sh
             try:
                 int("none")
             except ValueError:
-                await AsyncClient(shop.place.store).submit(day.call(9), connection=session)
+                await AsyncClient(shop.user_store.store).submit(day.call(9), connection=session)
             if ctx.attempt == 1:
                 raise ConnectionError
 
@@ -695,7 +695,7 @@ def test_a_worker_whose_lease_has_run_out_begins_a_step_only_if_the_run_is_still
         monkeypatch.setattr(EndlessLease, "valid", False)
         time.sleep(1.1 * isolated)  # it trusts for a second that it still has the run
         if taken:
-            shop.cluster.run(shop.place.store.settle([attempt.end("release", redispatch=True)]))
+            shop.cluster.run(shop.user_store.store.settle([attempt.end("release", redispatch=True)]))
         ctx.step("ship", shop.calls.append, "ship")
 
     shop.submit(flow)

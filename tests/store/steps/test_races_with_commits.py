@@ -58,7 +58,7 @@ def race(shop, rival, ready, way="thread"):
 
     shop.client.signal(shop.submit(flow), "stop")
     assert [*shop.run(), *shop.run(601)] == ["sleep", "succeeded"]
-    assert shop.place.charges() * 2 == shop.calls, "only the winner has an effect, and it wins the replay, too"
+    assert shop.user_store.charges() * 2 == shop.calls, "only the winner has an effect, and it wins the replay, too"
 
 
 RIVALS = {
@@ -134,7 +134,7 @@ def test_a_signal_that_has_come_stops_a_loop_of_commits(shop, slow):
 
     shop.client.signal(shop.submit(flow), "stop")
     assert shop.run() == ["succeeded"]
-    assert shop.place.charges() == shop.calls == []
+    assert shop.user_store.charges() == shop.calls == []
 
 
 def test_a_signal_that_has_come_wins_before_a_step_begins(shop, slow):
@@ -147,7 +147,7 @@ def test_a_signal_that_has_come_wins_before_a_step_begins(shop, slow):
                 break
 
     shop.client.signal(shop.submit(flow), "stop")
-    assert (shop.run(), shop.place.charges(), shop.calls) == (["succeeded"], [], [])
+    assert (shop.run(), shop.user_store.charges(), shop.calls) == (["succeeded"], [], [])
 
 
 def test_a_timeout_that_has_waited_for_a_commit_is_replayed_at_the_same_place(shop, slow):

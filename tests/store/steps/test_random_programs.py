@@ -33,9 +33,9 @@ TOGETHER, KILLS, ROUNDS = 8, 3, 100
 class Rounds:
     """Runs programs in rounds. Each round has a new worker, which runs all due attempts at once, and is then lost."""
 
-    def __init__(self, place):
-        self.place, self.cluster, self.app = place, place.cluster, App("programs")
-        self.client, self.pools = Client(place.store), Pools(place.store, 4 * TOGETHER)
+    def __init__(self, user_store):
+        self.user_store, self.cluster, self.app = user_store, user_store.cluster, App("programs")
+        self.client, self.pools = Client(user_store.store), Pools(user_store.store, 4 * TOGETHER)
         self.scheduler = self.cluster.join()
         self.attempts, self.kills = defaultdict(list), defaultdict(int)
         self.jobs, self.unsent, self._running, self._killed = {}, {}, {}, set()
@@ -132,7 +132,7 @@ class Rounds:
         return bool(self.unsent)
 
     def _report(self, seed):
-        with self.place.engine.connect() as connection:
+        with self.user_store.engine.connect() as connection:
             effects = connection.execute(sa.text("select step, token from effect where seed = :seed"), {"seed": seed})
             found = programs.faults(seed, self.attempts[seed], effects.all(), self.client.get(self.jobs[seed]))
         return found and programs.report(seed, found, self.attempts[seed])
@@ -144,12 +144,12 @@ class Rounds:
 @pytest.mark.tier("long")
 @on_every_store
 @pytest.mark.parametrize("loop", LOOPS)
-def test_no_random_program_takes_another_path(place, loop, monkeypatch):
+def test_no_random_program_takes_another_path(user_store, loop, monkeypatch):
     monkeypatch.setattr(step_parking, "STAY_SECONDS", 0.05)
-    place.sql("drop table if exists effect")
-    place.sql(programs.TABLE)
+    user_store.sql("drop table if exists effect")
+    user_store.sql(programs.TABLE)
     first = FIRST + COUNT * [*LOOPS].index(loop)
-    with closing(Rounds(place)) as rounds, asyncio.Runner(loop_factory=LOOPS[loop]) as runner:
+    with closing(Rounds(user_store)) as rounds, asyncio.Runner(loop_factory=LOOPS[loop]) as runner:
         reports = runner.run(rounds.run(range(first, first + COUNT)))
     if reports:
         pytest.fail("\n\n".join(reports), pytrace=False)

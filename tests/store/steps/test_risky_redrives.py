@@ -241,8 +241,8 @@ def test_no_redrive_runs_a_parent_that_0_6_has_marked_as_committed_or_its_child(
         ctx.call("hotel", day.call(HOTEL))
 
     outage(shop, flow)
-    table = "rota.dead" if shop.place.engine.name == "postgresql" else "rota_run"
-    with shop.place.engine.begin() as connection:
+    table = "rota.dead" if shop.user_store.engine.name == "postgresql" else "rota_run"
+    with shop.user_store.engine.begin() as connection:
         connection.exec_driver_sql(
             f"""update {table} set errors = '[{{"after_commit": true}}]' where handler = 'flow'"""
         )

@@ -30,8 +30,10 @@ def test_an_old_worker_leaves_a_run_to_the_new_one_that_has_stored_its_step(shop
     shop.worker = new = SimulatedWorker(shop.client, shop.app, pools=shop.pools)
     assert shop.run() == ["sleep"]
     shop.worker = old
-    if shop.place.store.dialect == "postgresql":  # there the test moves the rows of runs into the past, not the clock
-        shop.place.sql("update rota.member set started_at = started_at - interval '1 hour'")
+    if (
+        shop.user_store.store.dialect == "postgresql"
+    ):  # there the test moves the rows of runs into the past, not the clock
+        shop.user_store.sql("update rota.member set started_at = started_at - interval '1 hour'")
     if new_worker == "stays":
         assert shop.run(61) == ["snooze"]
         shop.worker = new

@@ -68,7 +68,7 @@ def test_a_signal_that_its_job_has_not_taken_goes_to_the_next_in_its_order(shop,
 @pytest.mark.parametrize("end", ["succeeds", "is cancelled"])
 def test_a_signal_whose_job_ends_before_the_commit_starts_another(shop, say, end):
     first = say("a")
-    with shop.place.engine.begin() as connection:
+    with shop.user_store.engine.begin() as connection:
         assert say("b", connection=connection).id == first.id
         shop.client.cancel(first) if end == "is cancelled" else settle(shop)
     settle(shop)
@@ -79,7 +79,7 @@ def test_a_signal_whose_job_ends_before_the_commit_starts_another(shop, say, end
 def test_a_rollback_undoes_both_and_an_open_transaction_does_not_block_the_scheduler(shop, say):
     say("a"), say("b")
     assert shop.run() == ["succeeded"]
-    with shop.place.engine.connect() as connection:
+    with shop.user_store.engine.connect() as connection:
         say("never", connection=connection)
         assert settle(shop) == []
         connection.rollback()
@@ -103,7 +103,7 @@ def test_a_submit_whose_answer_was_lost_sends_one_signal(shop, say):
     say("a")
     job = new_job(shop.app.handlers["chat"].call(), after(0), key="chat", on_conflict="keep", signal=("message", "b"))
     for repeated in (False, True):
-        shop.client.run(submit_jobs(shop.place.store, [job], repeated=repeated))
+        shop.client.run(submit_jobs(shop.user_store.store, [job], repeated=repeated))
         settle(shop)
     assert shop.calls == ["a", "b"]
 
@@ -159,7 +159,7 @@ def test_a_signal_that_follows_its_key_wakes_the_job_that_has_it_by_then(shop, s
 @on(POSTGRES)
 def test_the_sql_function_has_the_same_rules(shop, say):
     def sql(text, key=None):
-        with shop.place.engine.begin() as connection:
+        with shop.user_store.engine.begin() as connection:
             call = (
                 "select rota.start_or_signal('shop.chat', '{}', 'chat', 'message', to_jsonb(cast(:text as text)), :key)"
             )
@@ -227,7 +227,7 @@ def test_a_job_that_is_past_its_deadline_keeps_its_place_and_gets_the_latest_arg
     first = change(1, most=1e-6)
     shop.cluster.testbed.wake()
     messages = shop.cluster.claim(shop.scheduler) if claimed else []
-    with shop.place.engine.begin() as connection:
+    with shop.user_store.engine.begin() as connection:
         assert change(2, most=1e-6, connection=None if own_transaction else connection).id == first.id
     (attempt,) = [*map(shop.worker.begin, messages)] or shop.begin()
     assert change(3).id != first.id
@@ -268,7 +268,7 @@ def test_a_repeated_submit_does_not_bring_older_arguments_back(shop, change):
     change(1, most=1e-6)
     job = new_job(shop.app.handlers["reindex"].call(2), after(5), key="index", on_conflict="replace", max_delay=1e-6)
     for repeated in (False, True):
-        shop.client.run(submit_jobs(shop.place.store, [job], repeated=repeated))
+        shop.client.run(submit_jobs(shop.user_store.store, [job], repeated=repeated))
         repeated or change(3, most=1e-6)
     assert (shop.run(), shop.calls) == (["succeeded"], [3])
 

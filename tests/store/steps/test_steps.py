@@ -36,9 +36,9 @@ DAY = 86_400
 class Shop:
     """An app, a scheduler and a worker, which a test moves one attempt at a time."""
 
-    def __init__(self, place):
-        self.place, self.cluster, self.app, self.calls = place, place.cluster, App("shop"), []
-        self.client, self.pools = Client(place.store), Pools(place.store, 4)
+    def __init__(self, user_store):
+        self.user_store, self.cluster, self.app, self.calls = user_store, user_store.cluster, App("shop"), []
+        self.client, self.pools = Client(user_store.store), Pools(user_store.store, 4)
         self.loop = asyncio.Runner(loop_factory=event_loop.new_loop)
 
     def submit(self, function, when=None, handler=None, **options):
@@ -86,9 +86,9 @@ class Shop:
 
 
 @pytest.fixture
-def shop(place, monkeypatch):
+def shop(user_store, monkeypatch):
     monkeypatch.setattr(step_parking, "STAY_SECONDS", 0.25)
-    with closing(Shop(place)) as shop:
+    with closing(Shop(user_store)) as shop:
         yield shop
 
 
@@ -117,7 +117,7 @@ def test_a_run_takes_each_step_once_through_a_wait_and_a_sleep(shop):
     assert not list(shop.client.runs(awaits="approved"))
     assert (shop.run(), shop.run(13 * DAY), shop.run(DAY + 1)) == (["sleep"], [], ["succeeded"])
     assert shop.client.wait(job, 0) == [1, {"by": "Łódź"}, 3]
-    assert shop.calls == shop.place.charges() == [1, 2, 3]
+    assert shop.calls == shop.user_store.charges() == [1, 2, 3]
     view = shop.client.get(job)
     assert [(step["step_name"], step["result"]) for step in view.steps] == [
         *[("price", 1), ("approved", {"by": "Łódź"}), ("pay", 2), ("cool off", None), ("ask", 3)]
@@ -139,7 +139,7 @@ def test_a_signal_in_the_transaction_of_a_handler_commits_with_its_writes(shop):
     assert sorted(shop.run()) == ["retry", "sleep"]
     assert not shop.client.get(waiting).signals
     assert (shop.run(DAY), shop.run()) == (["succeeded"], ["succeeded"])
-    assert (shop.client.wait(waiting, 0), shop.place.charges()) == (2, [2])
+    assert (shop.client.wait(waiting, 0), shop.user_store.charges()) == (2, [2])
 
 
 @on_every_store
@@ -154,7 +154,7 @@ def test_signals_can_come_early_twice_and_in_a_transaction_and_each_is_taken_onc
     signal(job, "a", 2)
     assert shop.run() == ["sleep"]
     assert signal(f"{job.id}@{shop.client.get(job).runs[0]['scheduled_for']}", "b", 1, key="first").duplicate
-    with shop.place.engine.connect() as connection:
+    with shop.user_store.engine.connect() as connection:
         signal(job, "a", 0, connection=connection)
         connection.rollback()
         signal(job, "other")
@@ -179,9 +179,9 @@ def test_a_resume_reads_a_thousand_steps_in_one_go(shop, monkeypatch):
     job = shop.submit(long)
     assert shop.run() == ["sleep"]
     shop.client.signal(job, "go", 500)
-    read, steps_of = [], shop.place.store.steps_of
+    read, steps_of = [], shop.user_store.store.steps_of
     monkeypatch.setattr(
-        type(shop.place.store), "steps_of", lambda _, key, name=None: read.append(name) or steps_of(key, name)
+        type(shop.user_store.store), "steps_of", lambda _, key, name=None: read.append(name) or steps_of(key, name)
     )
     assert (shop.run(), shop.client.wait(job, 0), read) == (["succeeded"], 500_000, [None, "go"])
 
@@ -189,13 +189,13 @@ def test_a_resume_reads_a_thousand_steps_in_one_go(shop, monkeypatch):
 @on(POSTGRES)
 def test_the_open_transaction_of_a_signal_holds_up_no_run_and_its_commit_wakes_it(shop):
     job = shop.submit(waits)
-    with shop.place.engine.begin() as connection, ThreadPoolExecutor(1) as thread:
+    with shop.user_store.engine.begin() as connection, ThreadPoolExecutor(1) as thread:
         assert connection.scalar(sa.text("select rota.signal(:job, 'go', '7', key => 'k')"), {"job": job.id})
         assert thread.submit(shop.run).result(BOUND) == ["sleep"]
     assert shop.client.signal(job, "go", 7, key="k").duplicate
     assert (shop.run(), shop.client.wait(job, 0)) == (["succeeded"], 7)
     with pytest.raises(sa.exc.DBAPIError, match="has ended"):
-        shop.place.sql(f"select rota.signal('{job.id}', 'go')")
+        shop.user_store.sql(f"select rota.signal('{job.id}', 'go')")
 
 
 @on_every_store
@@ -295,7 +295,7 @@ def test_each_step_renews_the_attempts_and_a_redrive_continues_or_repeats(shop):
 
     job = shop.submit(flaky, handler={"retry": Retry(attempts=2, base=1, cap=1)})
     assert [end for _ in range(5) for end in shop.run(5)] == [*["retry"] * 4, "dead"]
-    assert shop.place.charges() == [0, 1, 2]
+    assert shop.user_store.charges() == [0, 1, 2]
     shop.calls[:] = [1, 2]
     assert "no stored step 'step 4'" in str(shop.client.redrive(job, from_step="step 4").left)
     shop.client.redrive(job)
@@ -332,7 +332,7 @@ def test_a_transaction_and_the_jobs_of_a_step_commit_with_its_result_or_not_at_a
     job = shop.submit(pays)
     assert shop.run() == ["succeeded"]
     of_step, of_run = shop.client.wait(job, 0)
-    assert (of_step, shop.place.charges(), len(list(shop.client.jobs()))) == (f"{of_run}/a", [1], 1)
+    assert (of_step, shop.user_store.charges(), len(list(shop.client.jobs()))) == (f"{of_run}/a", [1], 1)
 
 
 @on_every_store
@@ -345,7 +345,7 @@ def test_a_step_whose_answer_is_lost_is_not_written_twice(shop):
     job = shop.submit(lambda ctx: ctx.step("pay", shop.charge, ctx, 1), handler={"name": "pays"})
     monkeypatch = pytest.MonkeyPatch()
     monkeypatch.setattr(step_commits, "commit", commit_without_answer)
-    assert (shop.run(), shop.client.wait(job, 0), shop.place.charges()) == (["succeeded"], 1, [1])
+    assert (shop.run(), shop.client.wait(job, 0), shop.user_store.charges()) == (["succeeded"], 1, [1])
 
 
 @on_every_store
@@ -353,9 +353,9 @@ def test_a_step_whose_answer_is_lost_is_not_written_twice(shop):
 def test_an_attempt_that_has_lost_its_run_stores_no_step(shop, call):
     job = shop.submit(lambda ctx: call(shop, ctx), handler={"name": "pays"})
     (attempt,) = shop.begin()
-    shop.client.run(shop.place.store.settle([attempt.end("release")]))
+    shop.client.run(shop.user_store.store.settle([attempt.end("release")]))
     assert isinstance(shop.call(attempt)[1], Superseded)
-    assert (shop.client.get(job).steps, shop.place.charges()) == ([], [])
+    assert (shop.client.get(job).steps, shop.user_store.charges()) == ([], [])
 
 
 @on_servers
@@ -367,13 +367,13 @@ def test_the_failed_write_of_one_step_harms_no_other_in_its_group(shop):
 
     shop.submit(pays)
     shop.client.submit_many([shop.app.handlers["pays"].call()] * 15)
-    shop.place.sql("insert into charge (id) values (7)")
+    shop.user_store.sql("insert into charge (id) values (7)")
     attempts = shop.begin()
     with ThreadPoolExecutor(16) as threads:
         errors = [error for _, error in threads.map(shop.call, attempts)]
     odd = [bool(int(attempt.run.key.job_id[-1], 16) % 2) for attempt in attempts]
     assert [isinstance(error, sa.exc.IntegrityError) for error in errors] == odd
-    assert len(shop.place.charges()) == 1 + 3 * 16 - 2 * sum(odd)
+    assert len(shop.user_store.charges()) == 1 + 3 * 16 - 2 * sum(odd)
 
 
 @on_every_store
@@ -386,14 +386,14 @@ def test_steps_and_signals_leave_with_the_history_but_not_before(shop):
     for days in (2, 30):
         shop.cluster.testbed.pass_time(days * DAY)
         shop.cluster.run_housekeeping()
-        prefix = "rota." if shop.place.engine.name == "postgresql" else "rota_"
-        counts += [shop.place.sql(f"select count(*) from {prefix}{table}")[0] for table in ("step", "signal")]
+        prefix = "rota." if shop.user_store.engine.name == "postgresql" else "rota_"
+        counts += [shop.user_store.sql(f"select count(*) from {prefix}{table}")[0] for table in ("step", "signal")]
     assert counts == [2, 2, 1, 1]
 
 
 @on(POSTGRES)
 def test_the_limits_in_sql_are_those_in_python(shop):
-    (source,) = shop.place.sql(
+    (source,) = shop.user_store.sql(
         "select string_agg(prosrc, ' ') from pg_proc where proname in ('signal', 'store_signal')"
     )
     assert f">= {rules.MOST_SIGNALS} then" in source
@@ -531,7 +531,7 @@ def test_the_worker_logs_a_sleep_as_a_sleep(shop, caplog):
 def test_a_signal_fails_the_commit_of_a_snapshot_that_is_older_than_the_sleep(shop, level):
     job = shop.submit(waits)
     (attempt,) = shop.begin()
-    with shop.place.engine.connect().execution_options(isolation_level=level) as connection:
+    with shop.user_store.engine.connect().execution_options(isolation_level=level) as connection:
         shop.client.signal(job, "go", connection=connection)
         assert shop.worker.end(attempt, *shop.call(attempt)).sleeps
         with pytest.raises(sa.exc.OperationalError, match="could not serialize"):
@@ -554,7 +554,12 @@ def test_a_stored_error_survives_a_sleep_and_marks_the_run_for_newer_workers(sho
 
     job = shop.submit(pays, timeout=30)
     assert (shop.run(), shop.client.get(job).runs[0]["policy"]) == (["sleep"], {"timeout": 30})
-    assert (shop.run(61), shop.run(61), shop.calls, shop.place.charges()) == (["sleep"], ["succeeded"], [1, 1, 2], [2])
+    assert (shop.run(61), shop.run(61), shop.calls, shop.user_store.charges()) == (
+        ["sleep"],
+        ["succeeded"],
+        [1, 1, 2],
+        [2],
+    )
     assert [each["error"] for each in shop.client.get(job).steps] == ["KeyError: 'Łódź'", None] * 2 + [None]
 
 
@@ -571,7 +576,7 @@ def test_each_step_has_its_own_checkpoint(shop, portions):
 
     shop.submit(lambda ctx: [ctx.step(str(n), export, ctx, n) for n in (20, 10)], handler={"name": "exports"})
     assert (shop.run(), shop.run(5), shop.calls) == (["retry"], ["succeeded"], [20, 21, 22, 10, "failed", 11, 12])
-    assert shop.place.charges() == [10, 11, 12, 20, 21, 22] * portions
+    assert shop.user_store.charges() == [10, 11, 12, 20, 21, 22] * portions
 
 
 @on_every_store
@@ -655,7 +660,7 @@ def test_a_successor_with_the_key_gets_the_unread_signals(shop, way):
 def test_the_commit_of_a_signal_fails_if_its_run_has_ended_meanwhile(shop):
     job = shop.submit(lambda: None, handler={"name": "ends"})
     (attempt,) = shop.begin()
-    with shop.place.engine.connect() as connection:
+    with shop.user_store.engine.connect() as connection:
         shop.client.signal(job, "go", connection=connection)
         shop.worker.end(attempt, *shop.call(attempt))
         with pytest.raises(sa.exc.OperationalError, match="has ended before this commit") as refused:
@@ -667,7 +672,7 @@ def test_the_commit_of_a_signal_fails_if_its_run_has_ended_meanwhile(shop):
 def test_a_signal_from_a_replica_session_wakes_its_run(shop):
     job = shop.submit(waits)
     assert shop.run() == ["sleep"]
-    with shop.place.engine.begin() as connection:
+    with shop.user_store.engine.begin() as connection:
         connection.exec_driver_sql("set local session_replication_role = replica")
         shop.client.signal(job, "go", 7, connection=connection)
     assert (shop.run(), shop.client.wait(job, 0)) == (["succeeded"], 7)
@@ -759,7 +764,7 @@ def test_a_block_that_a_thread_leaves_after_the_cancel_of_its_step_rolls_back(sh
         await ctx.astep("again", shop.charge, ctx, 1)  # the same row, which an open transaction would block
 
     shop.submit(pays)
-    assert (shop.run(), shop.place.charges()) == (["succeeded"], [1])
+    assert (shop.run(), shop.user_store.charges()) == (["succeeded"], [1])
 
 
 @on(POSTGRES)

@@ -28,8 +28,8 @@ pytestmark = [pytest.mark.tier("core"), on(POSTGRES, "sqlite")]
 
 
 @pytest.fixture
-def shop(place, monkeypatch):
-    with closing(Shop(place)) as shop:
+def shop(user_store, monkeypatch):
+    with closing(Shop(user_store)) as shop:
         monkeypatch.setattr(common, "client", lambda _: nullcontext(shop.client))
         yield shop
 
@@ -75,7 +75,7 @@ def test_the_remedy_of_explain_works_when_pasted(shop, said, name, more, value):
 
 def test_the_command_sends_no_signal_without_a_value(shop):
     job = shop.submit(waits)
-    done = CliRunner().invoke(cli, ["signal", job.id, "go", "--store", shop.place.url])
+    done = CliRunner().invoke(cli, ["signal", job.id, "go", "--store", shop.user_store.url])
     assert (done.exit_code, "VALUE" in done.output) == (2, True)
     assert shop.run() == ["sleep"]
 
@@ -98,7 +98,7 @@ def test_the_command_takes_json_and_a_key(shop, said, capsys):
 def test_show_and_the_page_list_steps_waits_and_signals(shop, said):
     job = asleep(shop)
     shop.client.signal(job, "other", ODD)
-    source = page(shop.place.url, "/job", f"id={job.id}")
+    source = page(shop.user_store.url, "/job", f"id={job.id}")
     for shown in (said("show", job.id), text(source)):
         for part in (
             f"returned {json.dumps(ODD)}",
@@ -113,7 +113,7 @@ def test_show_and_the_page_list_steps_waits_and_signals(shop, said):
     (words,) = buttons(html.unescape(source), "signal", value="null")
     rota(*words)
     assert shop.run() == ["succeeded"]
-    source = page(shop.place.url, "/job", f"id={job.id}")
+    source = page(shop.user_store.url, "/job", f"id={job.id}")
     for shown in (said("show", job.id), text(source)):
         assert f"got signal {ODD!r} with the value null" in shown
         assert f"taken by wait {ODD!r}" in shown
@@ -128,12 +128,12 @@ def test_the_lists_know_a_sleeping_run_and_offer_no_retry(shop, said):
     assert "sleeping: its handler waits for signal" in live_view._line(row)
     assert re.search("sleeping .* its handler waits", top(shop.client, {}, "3")[1])
     assert "sleeping 1" in "".join(top(shop.client, {}, "1"))
-    listed = text(page(shop.place.url, "/runs", "state=sleeping"))
+    listed = text(page(shop.user_store.url, "/runs", "state=sleeping"))
     assert ("its handler waits for signal" in listed, "Retry" in listed, "9999-12-" in listed) == (True, False, False)
-    assert "Sleeping 1" in text(page(shop.place.url, "/"))
+    assert "Sleeping 1" in text(page(shop.user_store.url, "/"))
     assert len(rota("pause", "--handler", "refund")) == len(rota("resume", "--handler", "refund")) == 1
     assert rota("cancel", "--state", "sleeping")[-1]["runs"] == 1
-    for shown in (said("show", job.id), text(page(shop.place.url, "/job", f"id={job.id}"))):
+    for shown in (said("show", job.id), text(page(shop.user_store.url, "/job", f"id={job.id}"))):
         assert ("was waiting for signal" in shown, "9999-12-" in shown) == (True, False)
 
 
@@ -141,7 +141,7 @@ def test_the_page_of_a_dead_run_redrives_from_a_step(shop):
     job = asleep(shop)
     shop.client.signal(job, ODD, "fail")
     assert shop.run() == ["dead"]
-    pressed = buttons(html.unescape(page(shop.place.url, "/job", f"id={job.id}")), "redrive-from")
+    pressed = buttons(html.unescape(page(shop.user_store.url, "/job", f"id={job.id}")), "redrive-from")
     assert [words[1] for words in pressed] == [
         f"--from-step={name}" for name in (f"step {ODD}", "large", "rest", "early", ODD)
     ]
@@ -149,7 +149,7 @@ def test_the_page_of_a_dead_run_redrives_from_a_step(shop):
     assert [step["step_name"] for step in shop.client.get(job).steps] == [f"step {ODD}", "large"]
 
 
-def test_the_form_of_a_signal_keeps_a_dash_from_becoming_an_option(place):
+def test_the_form_of_a_signal_keeps_a_dash_from_becoming_an_option(user_store):
     signal = actions.ACTIONS["signal"]
     assert actions.command(signal, {"id": "j", "name": "--key", "value": "-1"}) == ["signal", "--", "j", "--key", "-1"]
     assert actions.command(signal, {"id": "j", "name": "approved", "value": "null"})[-1] == "null"
@@ -194,21 +194,21 @@ def test_a_message_names_the_run_of_a_schedule(shop):
     assert shop.run(DAY + 1) == ["sleep"]
     with pytest.raises(Refused, match="JOB@TIME"):
         send(shop, {"id": "daily", "name": "go"})
-    assert "Gaps" in text(page(shop.place.url, "/job", "id=daily"))
+    assert "Gaps" in text(page(shop.user_store.url, "/job", "id=daily"))
     send(shop, {"id": f"daily@{shop.client.get(job).runs[0]['scheduled_for']}", "name": "go"})
     assert shop.run() == ["succeeded"]
 
 
 def test_the_console_blames_a_paused_queue_only_for_a_run_that_it_stops(shop, monkeypatch):
-    if shop.place.url.startswith("sqlite"):  # the console opens a store of its own, which needs the same clock
-        monkeypatch.setattr("rota.sched.store.sql.base.Base.adjust", shop.place.store.adjust)
-    running = _Flow(shop.place.cluster)
+    if shop.user_store.url.startswith("sqlite"):  # the console opens a store of its own, which needs the same clock
+        monkeypatch.setattr("rota.sched.store.sql.base.Base.adjust", shop.user_store.store.adjust)
+    running = _Flow(shop.user_store.cluster)
     shop.client.pause_queue(next(shop.client.runs())["queue"])
-    assert "Its queue is paused" not in text(page(shop.place.url, "/runs", "state=running"))
+    assert "Its queue is paused" not in text(page(shop.user_store.url, "/runs", "state=running"))
     running.wait("wait", "go", seconds=3600)
     running.sleep("wait")
-    listed = text(page(shop.place.url, "/runs", "state=sleeping"))
+    listed = text(page(shop.user_store.url, "/runs", "state=sleeping"))
     assert [part in listed for part in ("Its queue is paused", "Until:", "its wait has ended")] == [True, True, False]
     running.signal("go")
-    listed = text(page(shop.place.url, "/runs", "state=sleeping"))
+    listed = text(page(shop.user_store.url, "/runs", "state=sleeping"))
     assert [part in listed for part in ("Its queue is paused", "Until:", "its wait has ended")] == [True, False, True]

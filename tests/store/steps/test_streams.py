@@ -185,7 +185,7 @@ def test_a_block_commits_with_its_values_whatever_it_sees_or_locks(shop, first):
                 ctx.emit(n)
 
     job = shop.submit(writes)
-    assert (shop.run(), later(shop, job), shop.place.charges()) == (["succeeded"], [*range(3000)], [1])
+    assert (shop.run(), later(shop, job), shop.user_store.charges()) == (["succeeded"], [*range(3000)], [1])
 
 
 @on_every_store
@@ -267,12 +267,12 @@ def test_a_stream_leaves_with_its_history_but_not_before(shop):
     ended = shop.submit(lambda ctx: ctx.emit("a"), handler={"name": "short"})
     shop.submit(lambda ctx: ctx.emit("b") or ctx.wait_for("never"), handler={"name": "for_ever"})
     assert sorted(shop.run()) == ["sleep", "succeeded"]
-    table, counts = "rota.stream" if shop.place.engine.name == "postgresql" else "rota_stream", []
+    table, counts = "rota.stream" if shop.user_store.engine.name == "postgresql" else "rota_stream", []
     for days in (2, 30):
         shop.cluster.testbed.pass_time(days * DAY)
         shop.cluster.run_housekeeping()
-        counts += shop.place.sql(f"select count(distinct job_id) from {table}")
-    assert (counts, shop.place.sql(f"select value from {table} where kind = 'value'")) == ([2, 1], ['"b"'])
+        counts += shop.user_store.sql(f"select count(distinct job_id) from {table}")
+    assert (counts, shop.user_store.sql(f"select value from {table} where kind = 'value'")) == ([2, 1], ['"b"'])
     with pytest.raises(NotFound):
         next(shop.client.stream(ended))
 
@@ -330,14 +330,14 @@ def test_a_thousand_readers_share_one_connection_through_an_outage_and_their_own
         ctx.emit("two")
 
     async def read():
-        clients = [AsyncClient.open(shop.place.store.url) for _ in range(10)]
+        clients = [AsyncClient.open(shop.user_store.store.url) for _ in range(10)]
         streams = [clients[n % 10].stream(job) for n in range(1000)]
         assert {item.value for item in await asyncio.gather(*map(anext, streams))} == {"one"}
         with suppress(TimeoutError):
             await asyncio.wait_for(anext(streams[0]), 0.05)
         rest = asyncio.gather(*map(anext, streams))
-        assert shop.place.sql(f"select pg_terminate_backend(pid) {ours} ~ 'streams'") == [True]
-        assert shop.place.sql(f"select count(*) {ours} ~ 'client'") == before
+        assert shop.user_store.sql(f"select pg_terminate_backend(pid) {ours} ~ 'streams'") == [True]
+        assert shop.user_store.sql(f"select count(*) {ours} ~ 'client'") == before
         go.set()
         assert {item.value for item in await rest} == {"two"}
         assert [item.kind async for item in streams[0]] == ["end"]
@@ -346,8 +346,8 @@ def test_a_thousand_readers_share_one_connection_through_an_outage_and_their_own
 
     ours = "from pg_stat_activity where datname = current_database() and application_name"
     go, job = threading.Event(), shop.submit(speaks)
-    before = shop.place.sql(f"select count(*) {ours} ~ 'client'")
-    with ThreadPoolExecutor(1) as worker, Client.open(shop.place.store.url) as client:
+    before = shop.user_store.sql(f"select count(*) {ours} ~ 'client'")
+    with ThreadPoolExecutor(1) as worker, Client.open(shop.user_store.store.url) as client:
         ran = worker.submit(shop.run)
         try:
             assert next(client.stream(job, timeout=BOUND)).value == "one"

@@ -99,14 +99,16 @@ def test_a_wrong_file_is_refused(read, content, message):
 
 
 @on("sqlite")
-def test_a_calendar_from_its_start_to_its_delete(place):
+def test_a_calendar_from_its_start_to_its_delete(user_store):
     def rota(line, code=0, stdin=None):
-        done = CliRunner().invoke(app, ["calendars", *shlex.split(line)], env={"ROTA_STORE": place.url}, input=stdin)
+        done = CliRunner().invoke(
+            app, ["calendars", *shlex.split(line)], env={"ROTA_STORE": user_store.url}, input=stdin
+        )
         assert done.exit_code == code, done.output
         return done.output
 
     rota("set office --base FR --weekend sun --file - --open 2051-07-14", stdin=ical(f"{DAY}|SUMMARY:Eve"))
-    with Client.open(place.url) as client:
+    with Client.open(user_store.url) as client:
         when = cron("0 9 2 1 *", calendar="office", roll="next", start="2051-01-01")
         client.submit(Call("send", {}, "mail"), when, name="report")
         assert "moved the next tick of 1 schedule" in rota("add office --closed '2051-01-02=Bridge day'")

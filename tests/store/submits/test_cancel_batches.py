@@ -20,8 +20,8 @@ def report() -> None: ...
 
 
 @pytest.fixture
-def client(place):
-    with Client(place.store) as client:
+def client(user_store):
+    with Client(user_store.store) as client:
         yield client
 
 
@@ -40,8 +40,8 @@ def singly(monkeypatch):
 
 @on_every_store
 @pytest.mark.parametrize("order_key", [None, "a"])
-def test_only_a_running_run_gets_its_own_transaction(place, client, singly, order_key):
-    cluster, running = place.cluster, client.submit(send.call(), order_key=order_key)
+def test_only_a_running_run_gets_its_own_transaction(user_store, client, singly, order_key):
+    cluster, running = user_store.cluster, client.submit(send.call(), order_key=order_key)
     scheduler = cluster.join()
     cluster.begin(cluster.join("worker"), *cluster.claim(scheduler))
     jobs = client.submit_many(Submission(send.call(n), after(3600 * (n % 2)), order_key=order_key) for n in range(20))
@@ -91,9 +91,9 @@ def test_a_job_that_no_longer_matches_stays(client, monkeypatch):
 
 
 @on(POSTGRES)
-def test_a_locked_job_of_a_line_is_cancelled_before_the_first_one(place, client, monkeypatch):
+def test_a_locked_job_of_a_line_is_cancelled_before_the_first_one(user_store, client, monkeypatch):
     jobs, wrap, left = [client.submit(send.call(n), order_key="a") for n in range(4)], cancel._if_it_matches, []
-    with psycopg.connect(place.url) as holder:
+    with psycopg.connect(user_store.url) as holder:
         holder.execute("select from rota.job where id = %s for update", [jobs[2].id])
 
         def after_the_commit(*args):
@@ -107,9 +107,9 @@ def test_a_locked_job_of_a_line_is_cancelled_before_the_first_one(place, client,
 
 
 @on_every_store
-def test_the_idle_members_of_a_job_end_together(place, client, monkeypatch):
+def test_the_idle_members_of_a_job_end_together(user_store, client, monkeypatch):
     batch = client.submit(report.call(), needs=[(send.call(n), after(3600 * (n % 2))) for n in range(20)])
-    place.cluster.claim(place.cluster.join())
+    user_store.cluster.claim(user_store.cluster.join())
     singly, change = [], client.store.change
     monkeypatch.setattr(client.store, "change", lambda target, how: singly.append(target) or change(target, how))
     done = client.cancel(batch, members=True)

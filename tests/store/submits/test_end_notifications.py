@@ -12,7 +12,7 @@ from rota.sched.client import wait
 from rota.sched.model.attempts import End
 from rota.sched.store.postgres.connections import watch_ends
 
-from tests import trust
+from tests import roles
 from tests.waiting import BOUND, until, until_async
 
 WATCHERS = """
@@ -30,7 +30,7 @@ def no_polls(monkeypatch):
 @pytest.fixture
 def waits(store_url):
     """Waits for a job in a thread, with the rights of a person who only reads."""
-    with ThreadPoolExecutor(4) as threads, Client.open(trust.as_role("reader", store_url)) as client:
+    with ThreadPoolExecutor(4) as threads, Client.open(roles.as_role("reader", store_url)) as client:
         yield lambda job_id: threads.submit(client.wait, job_id, 2 * BOUND)
     until(lambda: "rota-wait" not in {thread.name for thread in threading.enumerate()})
 

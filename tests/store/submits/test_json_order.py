@@ -126,7 +126,7 @@ def test_a_call_without_dicts_stores_no_order(shop):
     def mail(subject: str, to: str, copies: list[str]): ...
 
     shop.client.submit(mail.call("hi", "ann", []))
-    assert shop.place.sql("select count(json_order) from rota.job")[0] == 0
+    assert shop.user_store.sql("select count(json_order) from rota.job")[0] == 0
 
 
 @on("postgres")
@@ -138,7 +138,7 @@ def test_a_connection_that_returns_json_as_text_gets_it_in_order(shop):
     shop.submit(lambda: None, handler={"name": "announces"})
     job = shop.client.submit(echo.call(ROW))
     settle(shop)
-    with psycopg.connect(shop.place.url) as connection:
+    with psycopg.connect(shop.user_store.url) as connection:
         connection.adapters.register_loader("jsonb", TextLoader)  # as Django does
         queries = shop.client.store.find("history", Filter(job=job.id)).queries()
         with pytest.raises(StopIteration) as end:  # noqa: PT012 - it drives the steps

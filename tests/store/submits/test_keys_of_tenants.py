@@ -15,7 +15,7 @@ from rota.sched.model.names import HandlerRow
 from rota.testing import Sandbox
 from typer.testing import CliRunner
 
-from tests import trust
+from tests import roles
 from tests.sql_servers import engine_of
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers
 from tests.waiting import BOUND
@@ -31,14 +31,14 @@ WAYS = {
 
 
 @pytest.fixture
-def client(place):
-    with closing(Client(place.store)) as client:
+def client(user_store):
+    with closing(Client(user_store.store)) as client:
         client.run(client.store.announce([HandlerRow("send", "shop", "mail", {})], ["mail"]))
         yield client
 
 
-def rota(place, line):
-    return CliRunner().invoke(command, line.split(), env={"ROTA_STORE": place.url, "ROTA_DEBUG": ""})
+def rota(user_store, line):
+    return CliRunner().invoke(command, line.split(), env={"ROTA_STORE": user_store.url, "ROTA_DEBUG": ""})
 
 
 def tenants(client):
@@ -48,9 +48,9 @@ def tenants(client):
 @on_servers
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize(("first", "second"), [("acme", None), (None, "acme"), ("acme", "globex")])
-def test_a_submit_sees_the_open_submit_of_its_key_or_name(place, client, way, first, second):
+def test_a_submit_sees_the_open_submit_of_its_key_or_name(user_store, client, way, first, second):
     submit = partial(client.submit, SEND, WAYS[way][0], **WAYS[way][1])
-    with ThreadPoolExecutor(1) as pool, place.engine.connect() as connection:
+    with ThreadPoolExecutor(1) as pool, user_store.engine.connect() as connection:
         submit(tenant=first, connection=connection)
         other = pool.submit(submit, tenant=second)
         with pytest.raises(TimeoutError):
@@ -65,9 +65,9 @@ def test_a_submit_sees_the_open_submit_of_its_key_or_name(place, client, way, fi
 @on_servers
 @pytest.mark.parametrize("way", ["key", "name"])
 @pytest.mark.parametrize(("first", "second"), [("acme", None), (None, "acme")])
-def test_an_old_snapshot_does_not_split_a_key_or_name(place, client, way, first, second):
+def test_an_old_snapshot_does_not_split_a_key_or_name(user_store, client, way, first, second):
     submit = partial(client.submit, SEND, WAYS[way][0], **WAYS[way][1])
-    engine = engine_of(place.url, isolation_level="REPEATABLE READ")
+    engine = engine_of(user_store.url, isolation_level="REPEATABLE READ")
     with engine.connect() as connection:
         connection.execute(sa.text("select * from charge"))
         submit(tenant=first)
@@ -78,7 +78,7 @@ def test_an_old_snapshot_does_not_split_a_key_or_name(place, client, way, first,
 
 
 @on_every_store
-def test_a_signal_and_a_need_reach_the_job_of_their_tenant(place, client):
+def test_a_signal_and_a_need_reach_the_job_of_their_tenant(user_store, client):
     chat = partial(client.submit, SEND, LATER, key="chat", on_conflict="keep", signal_key="1")
     jobs = {tenant: chat(signal=("message", tenant), tenant=tenant).id for tenant in ("acme", "globex")}
     with pytest.raises(Conflict, match="is in use with a tenant"):
@@ -88,7 +88,7 @@ def test_a_signal_and_a_need_reach_the_job_of_their_tenant(place, client):
         assert [each["value"] for each in client.get(job).signals] == [tenant]
     for tenant in jobs:
         client.submit(SEND, needs=["chat"], tenant=tenant)
-    needed = place.sql(f"select member from {'rota.' if place.engine.name == 'postgresql' else 'rota_'}need")
+    needed = user_store.sql(f"select member from {'rota.' if user_store.engine.name == 'postgresql' else 'rota_'}need")
     assert sorted(map(str, needed)) == sorted(jobs.values())
 
 
@@ -100,8 +100,8 @@ def test_a_signal_and_a_need_reach_the_job_of_their_tenant(place, client):
         "rota.start_or_signal('send', '{}', %s, 'go', '1', 'n', tenant => %s)",
     ],
 )
-def test_the_sql_functions_keep_tenants_apart(place, client, call):
-    with psycopg.connect(trust.as_role("client", place.url), autocommit=True) as db:
+def test_the_sql_functions_keep_tenants_apart(user_store, client, call):
+    with psycopg.connect(roles.as_role("client", user_store.url), autocommit=True) as db:
 
         def submit(key, tenant):
             return db.execute(f"select {call}::text", [key, tenant]).fetchone()[0]
@@ -132,30 +132,30 @@ def test_a_handler_finds_the_job_of_its_own_tenant_first():
 
 
 @on_every_store
-async def test_each_client_passes_on_the_tenant_of_the_handler(place, client):
+async def test_each_client_passes_on_the_tenant_of_the_handler(user_store, client):
     _, globex = (client.submit(SEND, LATER, key="pay", tenant=each).id for each in ("acme", "globex"))
-    async with AsyncClient(place.store) as other:
+    async with AsyncClient(user_store.store) as other:
         with INHERITANCE.set(Inheritance("globex", None)):
             assert client.get("pay").id == (await other.get("pay")).id == globex
 
 
 @on(POSTGRES)
-def test_a_command_takes_the_tenant_of_a_name(place, client):
+def test_a_command_takes_the_tenant_of_a_name(user_store, client):
     acme, globex = (client.submit(SEND, every("1d"), name="pay", tenant=each).id for each in ("acme", "globex"))
-    refused = rota(place, "cancel pay")
+    refused = rota(user_store, "cancel pay")
     assert (refused.exit_code, "(acme, globex): choose one with --tenant" in refused.output) == (1, True)
-    assert rota(place, f"cancel {acme} --tenant globex").exit_code == 1
-    assert json.loads(rota(place, "show pay --tenant globex --json").stdout)["id"] == globex
+    assert rota(user_store, f"cancel {acme} --tenant globex").exit_code == 1
+    assert json.loads(rota(user_store, "show pay --tenant globex --json").stdout)["id"] == globex
     for line in ("pause pay", "resume pay", "update pay --every 2d", "explain pay", "trigger pay", "cancel pay"):
-        assert (done := rota(place, f"{line} --tenant globex")).exit_code == 0, done.output
+        assert (done := rota(user_store, f"{line} --tenant globex")).exit_code == 0, done.output
     assert [(row["id"], row["version"], row["paused"]) for row in client.jobs()] == [(acme, 1, False)]
 
 
 @on(POSTGRES)
-def test_the_rows_of_a_file_share_a_key_only_within_a_tenant(place, client, tmp_path):
+def test_the_rows_of_a_file_share_a_key_only_within_a_tenant(user_store, client, tmp_path):
     (file := tmp_path / "jobs.csv").write_text("job.key,job.tenant\npay,acme\npay,globex\n")
     for _ in range(2):
-        assert (done := rota(place, f"submit send --file {file}")).exit_code == 0, done.output
+        assert (done := rota(user_store, f"submit send --file {file}")).exit_code == 0, done.output
     assert tenants(client) == ["acme", "globex"]
 
 

@@ -28,8 +28,8 @@ def call(n, text=NOISE[: LARGE + 1]):
 
 
 @pytest.fixture
-def client(place):
-    with Client(place.store, timeout=60) as client:
+def client(user_store):
+    with Client(user_store.store, timeout=60) as client:
         yield client
 
 
@@ -42,8 +42,8 @@ def end_all(cluster, kind):
 
 @on_every_store
 @pytest.mark.parametrize("text", [NOISE[: LARGE + 1], "x" * (LARGE + 1)], ids=["noise", "compressible"])
-def test_large_runs_begin_only_in_a_small_batch_and_hold_up_no_others(place, client, text):
-    cluster = place.cluster
+def test_large_runs_begin_only_in_a_small_batch_and_hold_up_no_others(user_store, client, text):
+    cluster = user_store.cluster
     small, *large = client.submit_many([call(0, ""), *(call(n, text) for n in range(FEW + 1))])
     worker, dispatches = cluster.join("worker"), cluster.claim(cluster.join())
     begins = cluster.begins(worker, *dispatches)
@@ -54,8 +54,8 @@ def test_large_runs_begin_only_in_a_small_batch_and_hold_up_no_others(place, cli
 
 
 @on_every_store
-def test_a_run_keeps_them_when_its_worker_is_lost(place, client):
-    cluster, scheduler, worker = place.cluster, place.cluster.join(), place.cluster.join("worker")
+def test_a_run_keeps_them_when_its_worker_is_lost(user_store, client):
+    cluster, scheduler, worker = user_store.cluster, user_store.cluster.join(), user_store.cluster.join("worker")
     client.submit(call(1))
     cluster.begin(worker, *cluster.claim(scheduler))
     cluster.lose(scheduler, worker)
@@ -64,8 +64,8 @@ def test_a_run_keeps_them_when_its_worker_is_lost(place, client):
 
 
 @on_every_store
-def test_a_claim_copies_a_bounded_amount_and_the_next_ones_take_the_rest(place, client):
-    cluster, number = place.cluster, 18 if place.url.startswith("postgres") else FEW + 1
+def test_a_claim_copies_a_bounded_amount_and_the_next_ones_take_the_rest(user_store, client):
+    cluster, number = user_store.cluster, 18 if user_store.url.startswith("postgres") else FEW + 1
     text = NOISE[: ARGS_LIMIT - 100 if number == 18 else LARGE + 1]
     client.submit_many(call(n, text) for n in range(number))
     scheduler = cluster.join()
@@ -76,8 +76,8 @@ def test_a_claim_copies_a_bounded_amount_and_the_next_ones_take_the_rest(place, 
 
 
 @on_every_store
-async def test_a_page_leaves_them_out_and_a_client_reads_them_row_by_row(place, client):
-    cluster, calls = place.cluster, [call(0, ""), call(1), call(2)]
+async def test_a_page_leaves_them_out_and_a_client_reads_them_row_by_row(user_store, client):
+    cluster, calls = user_store.cluster, [call(0, ""), call(1), call(2)]
     refs, wanted = client.submit_many(calls), [each.args for each in calls]
 
     def check(kind, rows):
@@ -88,7 +88,7 @@ async def test_a_page_leaves_them_out_and_a_client_reads_them_row_by_row(place, 
         assert (view.job or (view.dead + view.history)[0])["args"] == wanted[1]
 
     check("job", client.jobs)
-    async with AsyncClient(place.store, timeout=60) as other:
+    async with AsyncClient(user_store.store, timeout=60) as other:
         assert LEFT_OUT not in [row["args"] async for row in other.jobs()]
     end_all(cluster, "dead")
     check("dead", client.dead)
@@ -96,16 +96,16 @@ async def test_a_page_leaves_them_out_and_a_client_reads_them_row_by_row(place, 
     day = cluster.find("history")[0]["ended_at"][:10]
     check("history", lambda **which: client.runs(history=True, **which))
     assert all(row["args"] in wanted for row in client.runs(day=day))
-    assert Reader(place.store).brief, "the console's lists leave them out"
+    assert Reader(user_store.store).brief, "the console's lists leave them out"
     client.brief = True
     assert [row["args"] for row in client.runs(history=True)].count(LEFT_OUT) == 2
 
 
 @on_every_store
 @pytest.mark.parametrize("named", [False, True])
-def test_a_redrive_takes_all_runs_and_keeps_no_second_copy(place, client, named):
+def test_a_redrive_takes_all_runs_and_keeps_no_second_copy(user_store, client, named):
     refs = client.submit_many(call(n) for n in range(FEW + 2))
-    end_all(place.cluster, "dead")
+    end_all(user_store.cluster, "dead")
     done = client.redrive(*[ref.id for ref in refs] * named, set_arg={"n": 9}, **({} if named else {"queue": "mail"}))
     assert (len(done.runs), done.left) == (len(refs), {})
     runs = list(client.runs())
@@ -113,7 +113,7 @@ def test_a_redrive_takes_all_runs_and_keeps_no_second_copy(place, client, named)
 
 
 @on_every_store
-def test_only_the_process_that_brings_the_arguments_needs_the_setting(place, client, monkeypatch):
+def test_only_the_process_that_brings_the_arguments_needs_the_setting(user_store, client, monkeypatch):
     with pytest.raises(UsageError, match="raise ROTA_MAX_ARGS"):
         client.submit(call(1, NOISE))
     with monkeypatch.context() as patch:
@@ -127,7 +127,7 @@ def test_only_the_process_that_brings_the_arguments_needs_the_setting(place, cli
 
 
 @on(POSTGRES, "sqlite")
-def test_the_death_of_a_run_with_the_largest_arguments_is_reported(place, client, monkeypatch):
+def test_the_death_of_a_run_with_the_largest_arguments_is_reported(user_store, client, monkeypatch):
     app = App("shop")
 
     @app.handler(queue="mail")
@@ -140,15 +140,15 @@ def test_the_death_of_a_run_with_the_largest_arguments_is_reported(place, client
     with monkeypatch.context() as patch:
         patch.setenv("ROTA_MAX_ARGS", "16MiB")
         client.submit(send.call(text=(text := "x" * (HIGHEST_LIMIT - 11))))
-    end_all(place.cluster, "dead")
+    end_all(user_store.cluster, "dead")
     (job,) = client.jobs()
     assert job["args"]["dead"]["args"] == {"text": text}
 
 
 @on(MARIADB)
-def test_a_job_that_a_later_statement_could_not_carry_is_refused(place, client, monkeypatch):
+def test_a_job_that_a_later_statement_could_not_carry_is_refused(user_store, client, monkeypatch):
     monkeypatch.setenv("ROTA_MAX_ARGS", "16MiB")
-    (allowed,) = place.sql("select @@max_allowed_packet")
+    (allowed,) = user_store.sql("select @@max_allowed_packet")
     if allowed > 2 * HIGHEST_LIMIT:
         pytest.skip("every job fits")
     with pytest.raises(Refused, match="max_allowed_packet"):

@@ -15,8 +15,8 @@ CALL = event.call(1)
 
 
 @pytest.fixture
-def client(place):
-    with closing(Line(place).client) as client:
+def client(user_store):
+    with closing(Line(user_store).client) as client:
         yield client
 
 

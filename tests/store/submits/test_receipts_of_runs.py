@@ -14,8 +14,8 @@ pytestmark = pytest.mark.tier("core")
 
 
 @on_every_store
-async def test_a_receipt_holds_until_a_snooze_and_lasts_as_long_as_its_run_but_not_its_schedule(place):
-    worker, cluster = Worker(place), place.cluster
+async def test_a_receipt_holds_until_a_snooze_and_lasts_as_long_as_its_run_but_not_its_schedule(user_store):
+    worker, cluster = Worker(user_store), user_store.cluster
     assert not worker.running.done()
     cluster.submit(cluster.job(when=every(3600), name="hourly"))
     cluster.testbed.pass_time(3601)
@@ -31,7 +31,9 @@ async def test_a_receipt_holds_until_a_snooze_and_lasts_as_long_as_its_run_but_n
         await asyncio.to_thread(cluster.run_housekeeping)
 
     def receipts():
-        return place.sql(f"select count(*) from {'rota.key' if place.store.dialect == 'postgresql' else 'rota_key'}")
+        return user_store.sql(
+            f"select count(*) from {'rota.key' if user_store.store.dialect == 'postgresql' else 'rota_key'}"
+        )
 
     ctx, first = submit()
     assert (len(set(first)), submit()[1]) == (2, first)

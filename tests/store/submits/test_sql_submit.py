@@ -14,7 +14,7 @@ from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
 from rota.sched.store.postgres.fragments.notify import WAKE_CHANNEL
 
-from tests import trust
+from tests import roles
 from tests.store.conftest import heard
 
 NINE = datetime(2030, 1, 7, 9, tzinfo=UTC)
@@ -33,7 +33,7 @@ def client(store_url):
 @pytest.fixture
 def db(client, store_url):
     """A connection with the rights of programs that only submit."""
-    with psycopg.connect(trust.as_role("client", store_url), autocommit=True) as connection:
+    with psycopg.connect(roles.as_role("client", store_url), autocommit=True) as connection:
         yield connection
 
 

@@ -79,8 +79,8 @@ def fails() -> None:
 
 
 @pytest.fixture
-def shop(place):
-    with closing(Shop(place)) as shop:
+def shop(user_store):
+    with closing(Shop(user_store)) as shop:
         for function in (ends, dies, fails, asks):
             shop.app.handler(function)
 
@@ -247,9 +247,9 @@ def test_a_callers_transaction_has_the_same_boundary(shop):
         acme.cancel,
     ]
     for ask in asks:
-        with pytest.raises(NotFound, match="there is no job"), shop.place.engine.begin() as connection:
+        with pytest.raises(NotFound, match="there is no job"), shop.user_store.engine.begin() as connection:
             ask(other, connection=connection)
-        with shop.place.engine.begin() as connection:
+        with shop.user_store.engine.begin() as connection:
             ask(own, connection=connection)
     assert (shop.client.get(own).state, shop.client.get(other).state) == ("cancelled", "scheduled")
 

@@ -66,7 +66,7 @@ def test_a_job_has_the_options_of_its_handler_unless_it_has_its_own(shop):
         assert stored(shop, shop.client.submit(call, LATER, priority=0)) == (0, 3600, None)
         job = shop.client.submit(call, LATER, **own)
         assert stored(shop, job) == (9, "2100-01-01T09:00:00.000000Z", "call_me")
-    assert "priority 9, deadline 2100-01-01T09" in page(shop.place.url, "/job", f"id={job.id}")
+    assert "priority 9, deadline 2100-01-01T09" in page(shop.user_store.url, "/job", f"id={job.id}")
     for call in (deployed(shop).call(), Call("pay", {}, "bank")):
         assert shop.client.get(shop.client.submit(call, LATER, priority=0)).job["policy"] is None
 

@@ -4,7 +4,7 @@ from contextlib import closing
 from datetime import UTC, datetime
 
 import pytest
-from rota import App, Call, Client, Conflict, NotFound, Submission, UsageError, cron
+from rota import App, Call, Client, Conflict, NotFound, Refused, Submission, UsageError, cron
 from rota.testing import Sandbox
 
 from tests.store.stores import on_every_store
@@ -22,8 +22,8 @@ def day(client, job):
 
 
 @pytest.fixture
-def client(place):
-    with closing(Client(place.store, "ann")) as client:
+def client(user_store):
+    with closing(Client(user_store.store, "ann")) as client:
         yield client
 
 
@@ -55,11 +55,11 @@ def test_nobody_else_reaches_the_calendar_of_a_tenant(client):
     client.for_tenant("globex").set_calendar("office", closed=[LAST])
     acme, before = client.for_tenant("acme"), client.calendars()
     job = acme.submit(PAY, payday("US"))
-    for name in ("office", "globex/office"):
+    for name, cause in (("office", "there is no calendar 'office'"), ("globex/office", "only that tenant can use it")):
         for each in (acme, client):
-            with pytest.raises(UsageError, match=f"there is no calendar '{name}'"):
+            with pytest.raises(UsageError, match=cause):
                 each.submit(PAY, payday(name))
-            with pytest.raises(UsageError, match=f"there is no calendar '{name}'"):
+            with pytest.raises(UsageError, match=cause):
                 each.update(job, calendar=name)
         with pytest.raises(NotFound, match="see `rota calendars`"):
             acme.calendar(name)
@@ -93,6 +93,10 @@ def test_an_erase_deletes_only_the_calendars_of_its_tenant(client):
         client.set_calendar(name)
     client.for_tenant("a_me").submit(PAY, payday())
     client.set_limit("tenant:a_me", open=cron("* 9-17 * * *", calendar="a_me/office"))
+    client.set_limit("tenant:acme", open=cron("* 9-17 * * *", calendar="a_me/office"))
+    with pytest.raises(Refused, match="hours of limit tenant:acme use calendar a_me/office"):
+        client.erase(tenant="a_me")
+    client.unset_limit("tenant:acme")
     assert client.erase(tenant="a_me").jobs == 1
     assert [each.name for each in client.calendars()] == others
 
@@ -116,6 +120,21 @@ def test_submitted_and_declared_schedules_run_by_the_calendar_of_their_tenant():
         assert ran == ["acme", "acme"]
         sandbox.advance("1d")
         assert ran[2:] == ["globex"]
+
+
+def test_a_declared_schedule_takes_the_calendar_of_its_new_tenant():
+    def declaring(tenant):
+        app = App("mail")
+        app.schedule("payroll", app.handler(name="pay")(lambda: None).call(), payday(), tenant=tenant)
+        return app
+
+    with Sandbox(App("mail"), start=datetime(2060, 3, 1, tzinfo=UTC)) as sandbox:
+        client = sandbox.client
+        for name in ("acme/office", "globex/office", "office"):
+            client.set_calendar(name)
+        for tenant, name in (("acme", "acme/office"), ("globex", "globex/office"), (None, "office")):
+            client.apply(declaring(tenant))
+            assert [(job["tenant"], job["schedule"]["calendar"]) for job in client.jobs()] == [(tenant, name)]
 
 
 def test_a_full_name_has_a_limit():

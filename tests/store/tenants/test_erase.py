@@ -49,17 +49,17 @@ WITH_OWN_STEP = {"job", "run", "dead", "history", "access", "limit", "limits", "
 WITH_OWN_STEP |= {"order_line", "order_note"}
 
 
-def rows(place):
+def rows(user_store):
     """All rows of the store as text, with their tables."""
-    schema = "rota" if place.store.dialect == "postgresql" else None
+    schema = "rota" if user_store.store.dialect == "postgresql" else None
     select = "select cast(x as text) from rota.{} x" if schema else "select * from {}"
-    with place.engine.connect() as connection:
+    with user_store.engine.connect() as connection:
         names = sa.inspect(connection).get_table_names(schema)
         return {(name, repr(row)) for name in names for row in connection.execute(sa.text(select.format(name)))}
 
 
-def having(place, *words):
-    return {(table, row) for table, row in rows(place) if any(word in row for word in words)}
+def having(user_store, *words):
+    return {(table, row) for table, row in rows(user_store) if any(word in row for word in words)}
 
 
 @pytest.fixture
@@ -132,21 +132,21 @@ def fill(shop, do, tenant, data):
     return {row.get("job_id") or row["id"] for found in lists for row in found}
 
 
-def assert_erased(place, ids):
-    assert having(place, "acme", "secret") == set()
-    assert {table for table, _ in having(place, *ids)} <= {"key", "rota_key"}, "only receipts, which are hashes"
+def assert_erased(user_store, ids):
+    assert having(user_store, "acme", "secret") == set()
+    assert {table for table, _ in having(user_store, *ids)} <= {"key", "rota_key"}, "only receipts, which are hashes"
 
 
 @pytest.mark.tier("core")
 @on_two
-def test_an_erase_covers_each_table_or_says_why_not(place):
+def test_an_erase_covers_each_table_or_says_why_not(user_store):
     """Give a new table a column `tenant` or `job_id`, add a step to the erase, or list the table above."""
-    tables = place.cluster.run(transaction()(place.store.tables)())
-    erasure = erase.Erasure(place.store, tables, "acme")
+    tables = user_store.cluster.run(transaction()(user_store.store.tables)())
+    erasure = erase.Erasure(user_store.store, tables, "acme")
     covered = [each.table for each in (*erasure.details_of([]), *erasure.labelled())]
     assert all(table.key for table in covered)
-    schema = "rota" if place.store.dialect == "postgresql" else None
-    names = {name.removeprefix("rota_") for name in sa.inspect(place.engine).get_table_names(schema)}
+    schema = "rota" if user_store.store.dialect == "postgresql" else None
+    names = {name.removeprefix("rota_") for name in sa.inspect(user_store.engine).get_table_names(schema)}
     left = {name for name in names - {"charge"} if tables.get(name) not in covered and not name.startswith("history_")}
     assert left - WITHOUT_DATA_OF_TENANTS - OUT_OF_REACH - WITH_OWN_STEP == set()
 
@@ -156,16 +156,16 @@ def test_an_erase_leaves_nothing_of_a_tenant_and_all_of_the_others(shop, do, mon
     for module in (erase, plan):
         monkeypatch.setattr(module, "BATCH", 4)
     others, ids = fill(shop, do, "globex", "public"), fill(shop, do, "acme", "secret")
-    before, shop.calls[:] = rows(shop.place), []
+    before, shop.calls[:] = rows(shop.user_store), []
     dry = shop.client.erase(tenant="acme", dry_run=True)
     assert dry == Erased(jobs=6, live=1, running=0, dead=1, ended=dry.ended, other=dry.other)
     assert dry.ended == len(shop.cluster.find("history", tenant="acme", limit=100))
-    assert rows(shop.place) == before
+    assert rows(shop.user_store) == before
 
-    kept, steps = having(shop.place, *others), []
+    kept, steps = having(shop.user_store, *others), []
     assert shop.client.erase(tenant="acme", progress=lambda *step: steps.append(step)) == dry
-    assert_erased(shop.place, ids)
-    assert having(shop.place, *others) == kept
+    assert_erased(shop.user_store, ids)
+    assert having(shop.user_store, *others) == kept
     assert ({step for step, _ in steps}, max(number for _, number in steps)) == ({"cancelling", "deleting"}, 4)
     assert [right.tenant for right in shop.cluster.run(shop.cluster.store.access()) if right.tenant] == ["globex"]
     limits = shop.cluster.run(transaction()(shop.cluster.store.known_limits)())
@@ -204,7 +204,7 @@ def test_an_erase_can_be_repeated_after_a_kill_at_any_commit(shop, do, monkeypat
             break
         assert shop.run() == [], f"a job has run after kill {kills}"
     assert 15 < kills < 199
-    assert_erased(shop.place, ids)
+    assert_erased(shop.user_store, ids)
 
 
 @on_every_store
@@ -223,7 +223,7 @@ def test_an_erase_waits_for_running_attempts_and_runs_no_job_that_they_cause(sho
 
     assert shop.client.erase(tenant="acme", progress=end_one).running == 2
     assert (attempts, shop.calls) == ([], [])
-    assert_erased(shop.place, [])
+    assert_erased(shop.user_store, [])
 
 
 @on_every_store
@@ -248,7 +248,7 @@ def test_the_jobs_of_others_go_on_without_those_of_the_tenant(shop, do):
     assert [each.state for each in members] in [["succeeded", gone, "cancelled"] for gone in ("dead", "unknown")]
     with pytest.raises(ResultLost, match="has succeeded, but Rota has erased the data of its tenant"):
         _ = members[0].result
-    assert_erased(shop.place, [])
+    assert_erased(shop.user_store, [])
 
 
 @on("sqlite")
@@ -259,12 +259,12 @@ def test_an_erase_refuses_what_it_could_not_finish(shop, do):
 
     shop.app.schedule("payroll", do.call("succeed"), every("1d"), tenant="acme")
     shop.client.apply(shop.app)
-    before = rows(shop.place)
+    before = rows(shop.user_store)
     with pytest.raises(
         Refused, match=r"app shop declares schedule payroll for tenant acme, .* remove it from the code"
     ):
         shop.client.erase(tenant="acme")
-    assert rows(shop.place) == before
+    assert rows(shop.user_store) == before
 
     def submit_more(step, _):
         if step == "deleting":
@@ -276,8 +276,8 @@ def test_an_erase_refuses_what_it_could_not_finish(shop, do):
 
 
 @on(POSTGRES)
-async def test_the_messages_of_the_postgres_broker_lose_only_the_name(place):
-    cluster = place.cluster
+async def test_the_messages_of_the_postgres_broker_lose_only_the_name(user_store):
+    cluster = user_store.cluster
     cluster.submit(*(cluster.job(tenant=tenant, handler="acme") for tenant in ("acme", "acme-2", "acme")))
     runs = [
         work.WorkItem(*(getattr(each, name) for name in work.WorkItem._fields))
@@ -286,7 +286,7 @@ async def test_the_messages_of_the_postgres_broker_lose_only_the_name(place):
     insert = "insert into rota.broker_message (queue, visible_at, properties, body) values ('q', now(), '{}', %s)"
     for body in (b"\0\xff\\", work.encode(*runs), *map(work.encode, runs)):
         cluster.sql(insert, body)
-    async with AsyncClient(place.store) as client:
+    async with AsyncClient(user_store.store) as client:
         assert (await client.erase(tenant="acme")).live == 2
     left = [each._replace(tenant=None) if each.tenant == "acme" else each for each in runs]
     bodies = [body for (body,) in cluster.sql("select body from rota.broker_message order by id")]

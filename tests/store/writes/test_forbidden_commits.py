@@ -57,12 +57,12 @@ def returns(ctx):
 class Handler:
     """An attempt that has begun."""
 
-    def __init__(self, place, runner):
-        self.place, self.runner, self.pools = place, runner, Pools(place.store, 2)
+    def __init__(self, user_store, runner):
+        self.user_store, self.runner, self.pools = user_store, runner, Pools(user_store.store, 2)
         self.ctx, self.attempt = self.begin()
 
     def begin(self):
-        *_, begun = self.place.cluster.started()
+        *_, begun = self.user_store.cluster.started()
         attempt = Attempt(DeliveredRun(None, None, begun.key, "mail", 0.0), begun, send, 0.0)
         lease = Lease(15)
         lease.renewed(now())
@@ -88,13 +88,13 @@ class Handler:
 
     @property
     def outcome(self):
-        return self.place.cluster.shown(self.ctx.job_id).state, self.place.charges()
+        return self.user_store.cluster.shown(self.ctx.job_id).state, self.user_store.charges()
 
 
 @pytest.fixture
-def handler(place):
+def handler(user_store):
     with asyncio.Runner() as runner:
-        handler = Handler(place, runner)
+        handler = Handler(user_store, runner)
         yield handler
         runner.run(handler.pools.close())
 
@@ -248,8 +248,8 @@ def test_commands_that_end_a_transaction_in_postgres(text, command):
 @on(MARIADB)
 @both_ways
 def test_mysql_cannot_commit_implicitly(handler, awaited):
-    handler.place.sql("drop procedure if exists finish")
-    handler.place.sql("create procedure finish() commit")
+    handler.user_store.sql("drop procedure if exists finish")
+    handler.user_store.sql("create procedure finish() commit")
     for text in ("create table more (id integer)", "truncate charge", "begin", "set autocommit = 1", "call finish()"):
         with pytest.raises(Refused, match="commits implicitly"):
             handler.run(lambda c, text=text: (insert(c, 1), c.execute(sa.text(text))), awaited=awaited)
@@ -258,11 +258,11 @@ def test_mysql_cannot_commit_implicitly(handler, awaited):
 
 @on(MARIADB)
 def test_a_deadlock_that_the_handler_ignores_does_not_complete_the_run_without_its_writes(handler):
-    handler.place.sql(f"insert into charge (id) values {', '.join(f'({n})' for n in range(10, 60))}")
+    handler.user_store.sql(f"insert into charge (id) values {', '.join(f'({n})' for n in range(10, 60))}")
 
     def write(connection):
         insert(connection, 1)
-        with handler.place.engine.connect() as other, ThreadPoolExecutor(1) as thread:
+        with handler.user_store.engine.connect() as other, ThreadPoolExecutor(1) as thread:
             other.execute(
                 sa.text("update charge set cents = 1 where id >= 10")
             )  # the smaller transaction is the victim
@@ -468,14 +468,14 @@ def test_an_async_session_works_as_people_write_it(handler):
 
 @on("sqlite")
 def test_a_change_that_was_not_flushed_is_written(handler):
-    handler.place.sql("insert into charge values (1, 0)")
+    handler.user_store.sql("insert into charge values (1, 0)")
 
     def write(connection):
         with Session(connection) as session:
             session.get(Charge, 1).cents = 5
 
     handler.run(write)
-    assert handler.place.sql("select cents from charge") == [5]
+    assert handler.user_store.sql("select cents from charge") == [5]
 
 
 def closes_by_hand_with_an_object(connection):
@@ -542,7 +542,7 @@ def test_a_session_on_another_engine_is_left_alone(handler, tmp_path):
 @on(POSTGRES, "sqlite")
 @both_ways
 def test_the_rollback_of_a_session_undoes_a_submit_before_its_first_statement(handler, awaited):
-    handler.place.sql("insert into charge values (1, 0)")
+    handler.user_store.sql("insert into charge values (1, 0)")
 
     def write(connection):
         with Session(connection) as session:
@@ -553,7 +553,7 @@ def test_the_rollback_of_a_session_undoes_a_submit_before_its_first_statement(ha
             session.rollback()
 
     handler.run(write, awaited=awaited)
-    assert (handler.outcome, handler.place.cluster.stored()) == (("succeeded", [1]), 0)
+    assert (handler.outcome, handler.user_store.cluster.stored()) == (("succeeded", [1]), 0)
 
 
 @on("sqlite")
@@ -564,7 +564,7 @@ def test_a_listener_may_submit_when_the_end_of_the_block_flushes(handler):
         session.add(Charge(id=1))
 
     handler.run(write)
-    assert handler.place.cluster.stored() == 1
+    assert handler.user_store.cluster.stored() == 1
 
 
 @on("sqlite")
@@ -590,7 +590,7 @@ def test_a_sync_submit_is_refused_in_an_async_transaction(handler):
                 await asyncio.to_thread(handler.ctx.submit, send.call(1))
 
     handler.run_async(handle())
-    assert handler.place.cluster.stored() == 0
+    assert handler.user_store.cluster.stored() == 0
 
 
 @on_every_store
@@ -602,9 +602,9 @@ def test_an_async_submit_is_part_of_a_sync_transaction(handler):
                 raise error
 
     handler.run_async(handle(LookupError))
-    assert handler.place.cluster.stored() == 0
+    assert handler.user_store.cluster.stored() == 0
     handler.run_async(handle(None))
-    assert handler.place.cluster.stored() == 1
+    assert handler.user_store.cluster.stored() == 1
 
 
 @on_every_store
@@ -620,9 +620,9 @@ def test_only_threads_with_the_variables_of_a_block_submit_in_it(handler):
 
     with pytest.raises(ZeroDivisionError):
         handler.run(lambda connection: (write(connection), 1 / 0))
-    assert handler.place.cluster.stored() == 0
+    assert handler.user_store.cluster.stored() == 0
     handler.run(write)
-    assert handler.place.cluster.stored() == 20
+    assert handler.user_store.cluster.stored() == 20
 
 
 @on_every_store
@@ -639,7 +639,7 @@ def test_a_rollback_undoes_the_checkpoint_and_the_result(handler):
     with pytest.raises(LookupError):
         handler.run(write)
     assert ctx.last_checkpoint == "before"
-    assert handler.place.cluster.shown(ctx.job_id).runs[0]["checkpoint"] == "before"
+    assert handler.user_store.cluster.shown(ctx.job_id).runs[0]["checkpoint"] == "before"
     assert judge(handler.attempt, "returned", None, 0.0).result == '"returned"'
 
 
@@ -679,7 +679,7 @@ def test_transactions_cannot_nest(handler):
         assert handler.attempt.completed is False
 
     handler.run(write)
-    assert (handler.outcome, handler.place.cluster.stored()) == (("succeeded", [1]), 1)
+    assert (handler.outcome, handler.user_store.cluster.stored()) == (("succeeded", [1]), 1)
 
 
 @on_every_store
@@ -718,7 +718,7 @@ def test_the_settings_of_a_handler_do_not_reach_the_next_run(handler, awaited):
     change, read = {
         "postgresql": ("set search_path to acme", "show search_path"),
         "sqlite": ("pragma recursive_triggers = on", "pragma recursive_triggers"),
-    }.get(handler.place.engine.name, ("set foreign_key_checks = 0", "select @@foreign_key_checks"))
+    }.get(handler.user_store.engine.name, ("set foreign_key_checks = 0", "select @@foreign_key_checks"))
     seen = []
     for _ in range(3):
         handler.ctx, handler.attempt = handler.begin()
@@ -743,7 +743,7 @@ CHOOSE = "create function choose() returns text return set_config('app.company',
 @on(POSTGRES)
 @both_ways
 def test_no_trace_of_a_block_reaches_the_next_run_whatever_its_spelling(handler, awaited):
-    handler.place.sql(CHOOSE)
+    handler.user_store.sql(CHOOSE)
     for (change, read), fails in product(TRACES.values(), (False, True)):
         seen = []
 
@@ -762,7 +762,7 @@ def test_no_trace_of_a_block_reaches_the_next_run_whatever_its_spelling(handler,
 @on(MARIADB)
 @both_ways
 def test_mysql_resets_the_session_after_a_block_and_keeps_the_connection(handler, awaited):
-    handler.place.sql(
+    handler.user_store.sql(
         "create procedure if not exists choose() set @company = 'north', time_zone = '+05:00', sql_mode = ''"
     )
     read = """select @company, @@time_zone, @@sql_mode, is_free_lock(database()), database(), connection_id(),
@@ -785,9 +785,9 @@ def test_mysql_resets_the_session_after_a_block_and_keeps_the_connection(handler
 
 @on(POSTGRES)
 def test_a_pooler_gets_its_session_back_without_a_trace_and_keeps_the_settings_of_its_client(handler, make_pgbouncer):
-    place, seen = handler.place, []
-    place.sql(CHOOSE)
-    handler.pools = Pools(type(place.store)(make_pgbouncer(store=place.url).url), 1)
+    user_store, seen = handler.user_store, []
+    user_store.sql(CHOOSE)
+    handler.pools = Pools(type(user_store.store)(make_pgbouncer(store=user_store.url).url), 1)
     for _ in range(3):
         handler.ctx, handler.attempt = handler.begin()
         read = sa.text(f"select {SETTING}, current_setting('application_name'), choose()")
@@ -814,7 +814,7 @@ def test_the_row_factory_of_a_handler_reaches_neither_rota_nor_the_next_run(hand
             connection.row_factory = psycopg.rows.dict_row
             job = ctx.submit(send.call(1), after("1h"))
         returns(ctx)
-        assert handler.place.cluster.future(job.id)
+        assert handler.user_store.cluster.future(job.id)
 
 
 @on(POSTGRES)
@@ -838,7 +838,7 @@ def test_a_full_pool_spends_no_attempt(handler):
 @on(POSTGRES)
 @both_ways
 def test_a_submit_that_waits_for_a_transaction_does_not_hold_up_other_handlers(handler, awaited):
-    (one, _), (other, _), cluster = handler.begin(), handler.begin(), handler.place.cluster
+    (one, _), (other, _), cluster = handler.begin(), handler.begin(), handler.user_store.cluster
     locked = "select count(*) from pg_stat_activity where wait_event_type = 'Lock' and datname = current_database()"
 
     def submit(ctx, key):

@@ -20,8 +20,8 @@ pytestmark = pytest.mark.tier("core")
 
 
 @pytest.fixture
-def worker(place):
-    return Worker(place)
+def worker(user_store):
+    return Worker(user_store)
 
 
 def begin_tick(worker):
@@ -38,10 +38,10 @@ def begin_next(worker):
 
 
 @on_every_store
-async def test_nothing_repeats_a_run_that_a_worker_of_0_6_has_failed_after_its_commit(worker, place):
+async def test_nothing_repeats_a_run_that_a_worker_of_0_6_has_failed_after_its_commit(worker, user_store):
     ctx, error = begin_tick(worker), '{"attempt": 1, "type": "KeyError", "message": "late", "after_commit": true}'
-    worker.cluster.run(place.store.settle([ctx._attempt.end("dead", "KeyError: late", error=error)]))
-    with closing(Client(place.store)) as client:
+    worker.cluster.run(user_store.store.settle([ctx._attempt.end("dead", "KeyError: late", error=error)]))
+    with closing(Client(user_store.store)) as client:
         with pytest.raises(RunFailed, match="KeyError: late"):
             client.wait(ctx.idempotency_key, 0)
         assert (len(list(client.dead())), worker.cluster.shown(ctx.job_id).history) == (1, [])
@@ -75,15 +75,15 @@ def test_the_sandbox_reports_a_checkpoint_after_a_block_that_waits_for_the_retur
 
 
 @on_every_store
-async def test_a_backfill_continues_after_the_committed_portions_of_its_tick(worker, place):
+async def test_a_backfill_continues_after_the_committed_portions_of_its_tick(worker, user_store):
     ctx, cluster = begin_tick(worker), worker.cluster
     with ctx.transaction(checkpoint=2):
         pass
-    cluster.run(place.store.settle([ctx._attempt.end("cancelled", "stopped")]))
-    connection = place.store.async_connection("test")
-    await place.store.run_housekeeping(connection, 1e6, no_queues)
+    cluster.run(user_store.store.settle([ctx._attempt.end("cancelled", "stopped")]))
+    connection = user_store.store.async_connection("test")
+    await user_store.store.run_housekeeping(connection, 1e6, no_queues)
     await connection.close()
-    with closing(Client(place.store)) as client:
+    with closing(Client(user_store.store)) as client:
         client.backfill("hourly", ctx.scheduled_for, ctx.scheduled_for, still_wanted=True)
     cluster.testbed.pass_time(1)
     assert begin_next(worker).last_checkpoint == 2
@@ -95,13 +95,13 @@ async def no_queues(_):
 
 @on_every_store
 @pytest.mark.parametrize("known", [False, True])
-async def test_an_attempt_that_was_given_up_submits_nothing(worker, place, known):
+async def test_an_attempt_that_was_given_up_submits_nothing(worker, user_store, known):
     (ctx,) = worker.begin()
     ctx.submit(send.call(1))
     if known:
         ctx._attempt.execution.phase = "given_up"
     else:
-        worker.cluster.run(place.store.settle([ctx._attempt.end("release")]))
+        worker.cluster.run(user_store.store.settle([ctx._attempt.end("release")]))
     with pytest.raises(Superseded):
         ctx.submit(send.call(2))
     with pytest.raises(Superseded):
@@ -110,10 +110,10 @@ async def test_an_attempt_that_was_given_up_submits_nothing(worker, place, known
 
 
 @on("sqlite")
-async def test_a_task_can_still_submit_after_its_handler_has_succeeded(worker, place):
+async def test_a_task_can_still_submit_after_its_handler_has_succeeded(worker, user_store):
     (ctx,) = worker.begin()
     ctx._attempt.execution.phase = "returned"
-    worker.cluster.run(place.store.settle([ctx._attempt.end("succeeded")]))
+    worker.cluster.run(user_store.store.settle([ctx._attempt.end("succeeded")]))
     assert not ctx.submit(send.call(1)).duplicate
 
 
@@ -129,18 +129,18 @@ async def test_a_submission_is_one_job_for_all_calls_of_a_run_until_it_changes(w
 
 
 @on("sqlite")
-async def test_a_portion_commits_its_own_jobs_and_is_refused_while_a_write_is_pending(worker, place):
+async def test_a_portion_commits_its_own_jobs_and_is_refused_while_a_write_is_pending(worker, user_store):
     (ctx,) = worker.begin()
     ctx.follow(send.call(0))
     with ctx.transaction(checkpoint=0):
         ctx.write(INSERT, {"id": 0})
         ctx.follow(send.call(1))
-    assert (place.charges(), worker.cluster.stored()) == ([0], 1)
+    assert (user_store.charges(), worker.cluster.stored()) == ([0], 1)
     ctx.write(INSERT, {"id": 1})
     with pytest.raises(Refused, match="is pending"), ctx.transaction(checkpoint=1):
         pass
     await worker.commit([ctx])
-    assert (place.charges(), worker.cluster.stored()) == ([0, 1], 2)
+    assert (user_store.charges(), worker.cluster.stored()) == ([0, 1], 2)
 
 
 @on("sqlite")
@@ -157,17 +157,19 @@ async def test_a_plain_checkpoint_neither_overtakes_a_job_nor_follows_the_comple
         ctx.checkpoint(1)
 
 
-def reject_at_commit(place, statement):
-    place.sql(f"create function reject() returns trigger language plpgsql as $$ begin {statement}; return null; end $$")
-    place.sql(
+def reject_at_commit(user_store, statement):
+    user_store.sql(
+        f"create function reject() returns trigger language plpgsql as $$ begin {statement}; return null; end $$"
+    )
+    user_store.sql(
         "create constraint trigger reject after insert on charge initially deferred for each row execute function reject()"
     )
 
 
 @on(POSTGRES)
 @pytest.mark.parametrize("code", ["P0001", "08006", "57P01", "58P01"])
-async def test_a_portion_that_the_server_rejects_is_no_outage(worker, place, code):
-    reject_at_commit(place, f"raise exception using errcode = '{code}'")
+async def test_a_portion_that_the_server_rejects_is_no_outage(worker, user_store, code):
+    reject_at_commit(user_store, f"raise exception using errcode = '{code}'")
     (ctx,) = worker.begin()
     with pytest.raises(sa.exc.DBAPIError) as raised, ctx.transaction(checkpoint=1):
         ctx.write(INSERT, {"id": 1})
@@ -179,9 +181,9 @@ async def test_a_portion_that_the_server_rejects_is_no_outage(worker, place, cod
 
 @on(POSTGRES)
 @pytest.mark.parametrize("options", [None, {}, {"checkpoint": 1}], ids=["group", "block", "portion"])
-async def test_each_commit_is_durable_whatever_the_default(worker, place, options):
-    place.sql(f"alter database {place.engine.url.database} set synchronous_commit = off")
-    reject_at_commit(place, "assert current_setting('synchronous_commit') = 'on'")
+async def test_each_commit_is_durable_whatever_the_default(worker, user_store, options):
+    user_store.sql(f"alter database {user_store.engine.url.database} set synchronous_commit = off")
+    reject_at_commit(user_store, "assert current_setting('synchronous_commit') = 'on'")
     (ctx,) = worker.begin()
     if options is None:
         ctx.write(INSERT, {"id": 1})
@@ -190,25 +192,25 @@ async def test_each_commit_is_durable_whatever_the_default(worker, place, option
         with ctx.transaction(**options):
             ctx.write(INSERT, {"id": 1})
         await returns(ctx)
-    assert place.charges() == [1]
+    assert user_store.charges() == [1]
 
 
 @on(POSTGRES)
-async def test_a_setting_of_one_group_does_not_reach_the_next(worker, place):
-    place.sql("create function choose() returns int return set_config('app.cents', '7', false)::int")
+async def test_a_setting_of_one_group_does_not_reach_the_next(worker, user_store):
+    user_store.sql("create function choose() returns int return set_config('app.cents', '7', false)::int")
     first, second = worker.begin(2)
     first.write("insert into charge values (1, choose())")
     await worker.commit([first])
     second.write("insert into charge select 2, nullif(current_setting('app.cents', true), '')::int")
     await worker.commit([second])
-    assert place.sql("select cents from charge order by id") == [7, None]
+    assert user_store.sql("select cents from charge order by id") == [7, None]
 
 
 @on(POSTGRES)
-async def test_the_runs_of_a_group_do_not_share_their_session_and_keep_its_limits(worker, place):
+async def test_the_runs_of_a_group_do_not_share_their_session_and_keep_its_limits(worker, user_store):
     with worker.pools.write_engine.connect() as connection:
-        assert place.store.between_runs(connection) == [], "without functions of the user, it costs nothing"
-    place.sql("""create function choose() returns int language plpgsql as $$ begin
+        assert user_store.store.between_runs(connection) == [], "without functions of the user, it costs nothing"
+    user_store.sql("""create function choose() returns int language plpgsql as $$ begin
         set local app.cents = 7; create temporary table mine (n int); set local lock_timeout = 0; return 7; end $$""")
     seen = "insert into charge select :id, nullif(current_setting('app.cents', true), '')::int"
     runs = worker.begin(3)
@@ -218,69 +220,71 @@ async def test_the_runs_of_a_group_do_not_share_their_session_and_keep_its_limit
     runs[1].write(seen, {"id": 10})
     runs[1].write("insert into charge select 11, setting::int from pg_settings where name = 'lock_timeout'")
     await worker.commit(runs)
-    assert (place.sql("select cents from charge order by id"), worker.groups) == ([7, 7, None, 50, 7, 7], [3])
+    assert (user_store.sql("select cents from charge order by id"), worker.groups) == ([7, 7, None, 50, 7, 7], [3])
 
 
 @on(MARIADB)
-async def test_a_variable_of_one_run_does_not_reach_the_others_of_its_group(worker, place):
+async def test_a_variable_of_one_run_does_not_reach_the_others_of_its_group(worker, user_store):
     runs = worker.begin(3)
     for n, (ctx, value) in enumerate(zip(runs, ("@cents", "@cents := 7", "@cents"), strict=True)):
         ctx.write(f"insert into charge values ({n}, {value})")
     await worker.commit(runs)
-    assert place.sql("select cents from charge order by id") == [None, 7, None]
+    assert user_store.sql("select cents from charge order by id") == [None, 7, None]
 
 
 @on(MARIADB)
 @pytest.mark.parametrize("variable", ["@cents", "@`the cents`", "@'cents'"])
-async def test_a_variable_lasts_for_all_writes_of_its_run(worker, place, variable):
+async def test_a_variable_lasts_for_all_writes_of_its_run(worker, user_store, variable):
     charge, runs = sa.table("charge", sa.column("id"), sa.column("cents")), worker.begin(2)
     for n, (ctx, value) in enumerate([(runs[0], f"{variable} := 7"), (runs[0], variable), (runs[1], variable)]):
         ctx.write(charge.insert().values(id=n, cents=sa.literal_column(value)))
     await worker.commit(runs)
-    assert place.sql("select cents from charge order by id") == [7, 7, None]
+    assert user_store.sql("select cents from charge order by id") == [7, 7, None]
 
 
 @on(MARIADB)
-async def test_a_variable_of_a_trigger_does_not_reach_the_other_runs(worker, place):
-    place.sql("create trigger counted before insert on charge for each row set new.cents = (@n := coalesce(@n, 0) + 1)")
+async def test_a_variable_of_a_trigger_does_not_reach_the_other_runs(worker, user_store):
+    user_store.sql(
+        "create trigger counted before insert on charge for each row set new.cents = (@n := coalesce(@n, 0) + 1)"
+    )
     runs = worker.begin(2)
     for n, ctx in enumerate([runs[0], *runs]):
         ctx.write(f"insert into charge values ({n}, 0)")
     await worker.commit(runs)
-    assert place.sql("select cents from charge order by id") == [1, 2, 1]
+    assert user_store.sql("select cents from charge order by id") == [1, 2, 1]
 
 
 @on(POSTGRES)
 @pytest.mark.parametrize("level", ["repeatable read", "serializable"])
-async def test_people_see_the_progress_of_a_block_and_it_still_commits(worker, place, level):
+async def test_people_see_the_progress_of_a_block_and_it_still_commits(worker, user_store, level):
     (ctx,), cluster = worker.begin(), worker.cluster
     with ctx.transaction() as driver:
         driver.exec_driver_sql(f"set transaction isolation level {level}; insert into charge (id) values (1)")
         report = End(ctx._attempt.run.key, ctx.fence, "progress", result='{"fraction": 0.5}')
-        assert cluster.run(place.store.settle([report])) == {}
+        assert cluster.run(user_store.store.settle([report])) == {}
         assert cluster.shown(ctx.job_id).runs[0]["progress"]["fraction"] == 0.5
     await returns(ctx)
-    connection = place.store.async_connection("test")
-    await place.store.run_housekeeping(connection, 1e6, no_queues)
+    connection = user_store.store.async_connection("test")
+    await user_store.store.run_housekeeping(connection, 1e6, no_queues)
     await connection.close()
-    assert (worker.states([ctx]), place.sql("select count(*) from rota.run_progress")) == (["succeeded"], [0])
+    assert (worker.states([ctx]), user_store.sql("select count(*) from rota.run_progress")) == (["succeeded"], [0])
 
 
 @on_every_store
-async def test_the_notes_of_a_replaced_job_go_when_it_and_its_replacement_have_ended(worker, place):
+async def test_the_notes_of_a_replaced_job_go_when_it_and_its_replacement_have_ended(worker, user_store):
     async def kept():
-        connection = place.store.async_connection("test")
-        await place.store.run_housekeeping(connection, 1e6, lambda _: asyncio.sleep(0, []))
+        connection = user_store.store.async_connection("test")
+        await user_store.store.run_housekeeping(connection, 1e6, lambda _: asyncio.sleep(0, []))
         await connection.close()
-        prefix = "rota." if place.engine.name == "postgresql" else "rota_"
-        return [place.sql(f"select count(*) from {prefix}{name}")[0] for name in ("replaced_job", "key_runner")]
+        prefix = "rota." if user_store.engine.name == "postgresql" else "rota_"
+        return [user_store.sql(f"select count(*) from {prefix}{name}")[0] for name in ("replaced_job", "key_runner")]
 
     cluster = worker.cluster
     cluster.submit(cluster.job(key="document", on_conflict="replace"))
     (run,) = cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join()))
     (replacement,) = cluster.submit(cluster.job(key="document", on_conflict="replace"))
     assert await kept() == [1, 1]
-    cluster.run(place.store.settle([End(run.key, run.fence, "succeeded")]))
+    cluster.run(user_store.store.settle([End(run.key, run.fence, "succeeded")]))
     cluster.testbed.pass_time(60)  # Postgres skips a round that follows another closely
     assert await kept() == [1, 0]
     cluster.cancel(replacement.id)

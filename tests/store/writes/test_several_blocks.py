@@ -72,9 +72,9 @@ def test_postgres_says_whether_a_block_has_written_or_locked(handler, statement,
 
 
 @on(MARIADB)
-def test_a_select_whose_function_writes_keeps_its_block_open(handler, place):
+def test_a_select_whose_function_writes_keeps_its_block_open(handler, user_store):
     body = "begin insert into charge (id) values (1); return 1; end"
-    with place.store.engine("test", 1).begin() as connection:
+    with user_store.store.engine("test", 1).begin() as connection:
         connection.exec_driver_sql(f"create function pay() returns int deterministic {body}")
     connection.engine.dispose()
     assert (blocks(handler, sql("select pay()")), handler.outcome) == ([True], ("succeeded", [1]))

@@ -142,8 +142,8 @@ def in_session(engine, statement, calls):
 
 @on_every_store
 @pytest.mark.parametrize("seed", range(FIRST, FIRST + ROUNDS))
-async def test_a_write_leaves_the_same_rows_as_a_session(place, seed):
-    engine, worker, dice, compared = sa.create_engine(place.engine.url), Worker(place), random.Random(seed), 0
+async def test_a_write_leaves_the_same_rows_as_a_session(user_store, seed):
+    engine, worker, dice, compared = sa.create_engine(user_store.engine.url), Worker(user_store), random.Random(seed), 0
     Base.metadata.drop_all(engine)
     Base.metadata.create_all(engine)
     for n, ctx in enumerate(worker.begin(100)):
@@ -176,11 +176,11 @@ async def test_a_write_leaves_the_same_rows_as_a_session(place, seed):
 
 
 @on_every_store
-async def test_a_write_has_a_copy_of_a_list_whose_name_is_that_of_a_column(place):
-    worker, states, table = Worker(place), ["open"], Plain.__table__
-    Base.metadata.drop_all(place.engine)
-    Base.metadata.create_all(place.engine)
-    refill(place.engine)
+async def test_a_write_has_a_copy_of_a_list_whose_name_is_that_of_a_column(user_store):
+    worker, states, table = Worker(user_store), ["open"], Plain.__table__
+    Base.metadata.drop_all(user_store.engine)
+    Base.metadata.create_all(user_store.engine)
+    refill(user_store.engine)
     statement, runs = (
         table.update().where(table.c.state.in_(sa.bindparam("state_1", states, expanding=True))),
         worker.begin(2),
@@ -189,6 +189,6 @@ async def test_a_write_has_a_copy_of_a_list_whose_name_is_that_of_a_column(place
         ctx.write(statement, {"cents": cents})
         states[0] = then
     await worker.commit(runs)
-    found = place.sql("select cents from plain where state_1 is null order by id")
-    Base.metadata.drop_all(place.engine)
+    found = user_store.sql("select cents from plain where state_1 is null order by id")
+    Base.metadata.drop_all(user_store.engine)
     assert (worker.errors, found) == ({}, [1, 2, 5])

@@ -16,39 +16,43 @@ pytestmark = pytest.mark.tier("core")
 
 
 @pytest.fixture
-def worker(place):
-    return Worker(place)
+def worker(user_store):
+    return Worker(user_store)
 
 
 @on(POSTGRES, "sqlite")
-async def test_a_lone_run_repeats_its_commit_without_effect_if_the_answer_is_lost(worker, place, monkeypatch):
+async def test_a_lone_run_repeats_its_commit_without_effect_if_the_answer_is_lost(worker, user_store, monkeypatch):
     def lost(*args):
         monkeypatch.undo()
         group_commit.commit(*args)
         return group_commit.Failure(Unreachable("no answer"), away=True)
 
-    place.sql("insert into charge values (0, 0)")
+    user_store.sql("insert into charge values (0, 0)")
     (ctx,) = worker.begin()
     ctx.write(ADD, {"id": 0})
     monkeypatch.setattr(group_commit, "commit", lost)
     end = group_commit.end_alone(worker.pools, ctx._attempt, judge(ctx._attempt, None, None, 0.5), 0.5)
-    assert (end.kind, worker.states([ctx]), place.sql("select cents from charge")) == ("succeeded", ["succeeded"], [1])
+    assert (end.kind, worker.states([ctx]), user_store.sql("select cents from charge")) == (
+        "succeeded",
+        ["succeeded"],
+        [1],
+    )
 
 
 @on(POSTGRES, "sqlite")
-async def test_a_lone_attempt_cannot_complete_a_run_that_a_later_one_has(worker, place):
+async def test_a_lone_attempt_cannot_complete_a_run_that_a_later_one_has(worker, user_store):
     (ctx,), cluster = worker.begin(), worker.cluster
-    cluster.run(place.store.leave(cluster.shown(ctx.job_id).runs[0]["owner"]))
+    cluster.run(user_store.store.leave(cluster.shown(ctx.job_id).runs[0]["owner"]))
     cluster.recover(scheduler := cluster.join())
     cluster.begin(cluster.join("worker"), *cluster.claim(scheduler))
     ctx.write(INSERT, {"id": 1})
     end = group_commit.end_alone(worker.pools, ctx._attempt, judge(ctx._attempt, None, None, 0.5), 0.5)
-    assert (end.kind, worker.states([ctx]), place.charges()) == ("release", ["running"], [])
+    assert (end.kind, worker.states([ctx]), user_store.charges()) == ("release", ["running"], [])
 
 
 @on(POSTGRES, "sqlite")
 @both_kinds
-async def test_an_attempt_commits_nothing_after_a_portion_without_an_answer(worker, place, monkeypatch, awaited):
+async def test_an_attempt_commits_nothing_after_a_portion_without_an_answer(worker, user_store, monkeypatch, awaited):
     def lost(*args):
         monkeypatch.undo()
         Guard.end(*args)
@@ -64,27 +68,27 @@ async def test_an_attempt_commits_nothing_after_a_portion_without_an_answer(work
     with pytest.raises(Unreachable, match="does not know"):
         ctx.checkpoint(0)
     assert judge(ctx._attempt, None, None, 0.5).kind == "snooze"
-    assert (worker.cluster.shown(ctx.job_id).runs[0]["checkpoint"], place.charges()) == (1, [1])
+    assert (worker.cluster.shown(ctx.job_id).runs[0]["checkpoint"], user_store.charges()) == (1, [1])
 
 
 @on(POSTGRES)
-async def test_a_group_reports_no_end_of_a_run_that_a_user_has_locked(worker, place):
+async def test_a_group_reports_no_end_of_a_run_that_a_user_has_locked(worker, user_store):
     """The pipeline would store that end again, without its writes."""
     (ctx,) = worker.begin()
     ctx.write(INSERT, {"id": 1})
-    with place.engine.begin() as user:
+    with user_store.engine.begin() as user:
         user.exec_driver_sql("select from rota.run for update")
         worker.put([ctx])
         await until_async(lambda: worker.groups, "the first group")
         assert (set(worker.groups), worker.refused) == ({0}, {})
     await worker.commit([])
-    assert (place.charges(), worker.states([ctx])) == ([1], ["succeeded"])
+    assert (user_store.charges(), worker.states([ctx])) == ([1], ["succeeded"])
 
 
 @on(POSTGRES)
-async def test_sql_text_has_a_copy_of_each_value(worker, place):
+async def test_sql_text_has_a_copy_of_each_value(worker, user_store):
     (ctx,), ids = worker.begin(), [[1]]
     ctx.write("insert into charge (id) select unnest(:ids::int[])", {"ids": ids})
     ids[0].append(2)
     await worker.commit([ctx])
-    assert (place.charges(), worker.errors) == ([1], {})
+    assert (user_store.charges(), worker.errors) == ([1], {})

@@ -52,8 +52,8 @@ def send(n: int) -> None: ...
 class Worker:
     """The committers of a worker, with attempts whose handlers are the test."""
 
-    def __init__(self, place):
-        self.place, self.cluster, self.pools = place, place.cluster, Pools(place.store, 2)
+    def __init__(self, user_store):
+        self.user_store, self.cluster, self.pools = user_store, user_store.cluster, Pools(user_store.store, 2)
         self.committers = committers.Committers(self.pools, self._stored, self._failed)
         self.groups, self.refused, self.errors = [], {}, {}
 
@@ -101,11 +101,11 @@ class Worker:
 
 
 @pytest.fixture
-def worker(place, monkeypatch):
+def worker(user_store, monkeypatch):
     monkeypatch.setattr(
         committers, "IN_GROUP", committers.IN_GROUP._replace(statement=BOUND)
     )  # a busy machine splits no group
-    return Worker(place)
+    return Worker(user_store)
 
 
 FORMS = {
@@ -120,15 +120,15 @@ FORMS = {
 @pytest.mark.tier("core")
 @on_every_store
 @pytest.mark.parametrize("form", FORMS)
-async def test_a_failing_statement_fails_only_its_own_run_and_undoes_all_its_writes(worker, place, form):
-    place.sql("insert into charge (id) values (100)")
+async def test_a_failing_statement_fails_only_its_own_run_and_undoes_all_its_writes(worker, user_store, form):
+    user_store.sql("insert into charge (id) values (100)")
     runs = worker.begin(9)
     for n, ctx in enumerate(runs):
         FORMS[form](ctx, n)
         FORMS[form](ctx, 100 if n in {0, 5} else 10 + n)
     await worker.commit(runs)
     good = [1, 2, 3, 4, 6, 7, 8]
-    assert place.charges() == [*good, *(10 + n for n in good), 100]
+    assert user_store.charges() == [*good, *(10 + n for n in good), 100]
     assert worker.states(runs) == ["succeeded" if n in good else "running" for n in range(9)]
     assert {job: type(error) for job, error in worker.errors.items()} == {
         runs[n].job_id: sa.exc.IntegrityError for n in (0, 5)
@@ -136,111 +136,111 @@ async def test_a_failing_statement_fails_only_its_own_run_and_undoes_all_its_wri
 
 
 @on_every_store
-async def test_runs_share_a_transaction_and_take_effect_one_after_the_other(worker, place):
+async def test_runs_share_a_transaction_and_take_effect_one_after_the_other(worker, user_store):
     runs = worker.begin(10)
-    place.sql("insert into charge values (0, 0)")
+    user_store.sql("insert into charge values (0, 0)")
     for n, ctx in enumerate(runs, 1):
         ctx.write(ADD, {"id": 0})
         ctx.write("insert into charge select :id, cents from charge where id = 0", {"id": n})
     await worker.commit(runs)
     assert worker.groups == [10]
-    assert place.sql("select cents from charge order by id") == [10, *range(1, 11)]
+    assert user_store.sql("select cents from charge order by id") == [10, *range(1, 11)]
 
 
 @pytest.mark.tier("core")
 @on_every_store
-async def test_the_writes_of_an_attempt_that_has_lost_its_run_are_left_out(worker, place):
+async def test_the_writes_of_an_attempt_that_has_lost_its_run_are_left_out(worker, user_store):
     runs = worker.begin(3)
     for n, ctx in enumerate(runs):
         ctx.write(INSERT, {"id": n})
         ctx.follow(send.call(n))
-    worker.cluster.run(place.store.settle([runs[1]._attempt.end("release")]))
+    worker.cluster.run(user_store.store.settle([runs[1]._attempt.end("release")]))
     await worker.commit(runs)
-    assert (place.charges(), worker.cluster.stored(), worker.errors) == ([0, 2], 2, {})
+    assert (user_store.charges(), worker.cluster.stored(), worker.errors) == ([0, 2], 2, {})
     assert [key.job_id for key in worker.refused] == [runs[1].job_id]
 
 
 @pytest.mark.tier("core")
 @on_every_store
 @pytest.mark.parametrize("order", [1, -1])
-async def test_of_two_attempts_of_a_run_only_the_later_one_writes(worker, place, order):
+async def test_of_two_attempts_of_a_run_only_the_later_one_writes(worker, user_store, order):
     (old,), cluster = worker.begin(), worker.cluster
-    cluster.run(place.store.leave(cluster.shown(old.job_id).runs[0]["owner"]))
+    cluster.run(user_store.store.leave(cluster.shown(old.job_id).runs[0]["owner"]))
     cluster.recover(scheduler := cluster.join())
     new = worker.context(*cluster.begin(cluster.join("worker"), *cluster.claim(scheduler)))
     old.write(INSERT, {"id": 1})
     new.write(INSERT, {"id": 2})
     await worker.commit([old, new][::order])
-    assert (place.charges(), worker.states([new])) == ([2], ["succeeded"])
+    assert (user_store.charges(), worker.states([new])) == ([2], ["succeeded"])
 
 
 @pytest.mark.tier("core")
 @on_every_store
-async def test_a_group_is_repeated_without_effect_if_the_answer_to_its_commit_is_lost(worker, place, monkeypatch):
+async def test_a_group_is_repeated_without_effect_if_the_answer_to_its_commit_is_lost(worker, user_store, monkeypatch):
     def lost(*args):
         group_commit.commit(*args)
         monkeypatch.undo()
         return group_commit.Failure(Unreachable("no answer"), away=True)
 
     monkeypatch.setattr(committers, "commit", lost)
-    place.sql("insert into charge values (0, 0)")
+    user_store.sql("insert into charge values (0, 0)")
     runs = worker.begin(3)
     for ctx in runs:
         ctx.write(ADD, {"id": 0})
     await worker.commit(runs)
-    assert (place.sql("select cents from charge"), worker.errors) == ([3], {})
+    assert (user_store.sql("select cents from charge"), worker.errors) == ([3], {})
     assert [(run.state, ctx._attempt.end_sent) for run, ctx in zip(worker.refused.values(), runs, strict=True)] == [
         (None, True)
     ] * 3
 
 
 @on_every_store
-async def test_a_job_that_cannot_follow_fails_only_its_own_run(worker, place):
+async def test_a_job_that_cannot_follow_fails_only_its_own_run(worker, user_store):
     runs = worker.begin(4)
     for n, ctx in enumerate(runs):
         ctx.write(INSERT, {"id": n})
         ctx.follow(send.call(n), key="same" if n in {0, 3} else None)
     await worker.commit(runs)
-    assert (place.charges(), worker.cluster.stored()) == ([0, 1, 2], 3)
+    assert (user_store.charges(), worker.cluster.stored()) == ([0, 1, 2], 3)
     assert isinstance(worker.errors.pop(runs[3].job_id), Conflict)
 
 
 @on(POSTGRES)
-async def test_halving_finds_the_run_that_breaks_a_deferred_constraint(worker, place):
-    place.sql("alter table charge add unique (cents) deferrable initially deferred")
-    place.sql("insert into charge values (100, 6)")
+async def test_halving_finds_the_run_that_breaks_a_deferred_constraint(worker, user_store):
+    user_store.sql("alter table charge add unique (cents) deferrable initially deferred")
+    user_store.sql("insert into charge values (100, 6)")
     runs = worker.begin(10)
     for n, ctx in enumerate(runs):
         ctx.write("insert into charge values (:n, :n)", {"n": n})
     await worker.commit(runs)
-    assert place.charges() == [0, 1, 2, 3, 4, 5, 7, 8, 9, 100]
+    assert user_store.charges() == [0, 1, 2, 3, 4, 5, 7, 8, 9, 100]
     assert {job: type(error) for job, error in worker.errors.items()} == {runs[6].job_id: sa.exc.IntegrityError}
     with pytest.raises(sa.exc.IntegrityError, match="charge_cents_key"):
         await block(runs[6], lambda _: None, awaited=False)
 
 
 @on(POSTGRES)
-async def test_a_statement_that_ends_its_connection_fails_no_neighbour(worker, place, monkeypatch):
+async def test_a_statement_that_ends_its_connection_fails_no_neighbour(worker, user_store, monkeypatch):
     monkeypatch.setattr(committers, "WAIT_SECONDS", 0.0)
     runs = worker.begin(5)
     for n, ctx in enumerate(runs):
         ctx.write("insert into charge select :n where :n <> 2 or pg_terminate_backend(pg_backend_pid())", {"n": n})
     await worker.commit(runs)
-    assert place.charges() == [0, 1, 3, 4]
+    assert user_store.charges() == [0, 1, 3, 4]
     assert {job: type(error) for job, error in worker.errors.items()} == {runs[2].job_id: Unreachable}
 
 
 @pytest.mark.tier("long")
 @on_servers
 @pytest.mark.parametrize("end", ["unlocked", "too long", "cancelled"])
-async def test_a_locked_row_holds_up_only_its_own_run(worker, place, monkeypatch, end):
+async def test_a_locked_row_holds_up_only_its_own_run(worker, user_store, monkeypatch, end):
     too_long = end != "unlocked"
     monkeypatch.setattr(committers, "WAIT_SECONDS", 1e6)
-    place.sql("insert into charge values (0, 0), (1, 0), (2, 0)")
+    user_store.sql("insert into charge values (0, 0), (1, 0), (2, 0)")
     runs = worker.begin(3)
     for n, ctx in enumerate(runs):
         ctx.write(ADD, {"id": n})
-    with place.engine.begin() as user:
+    with user_store.engine.begin() as user:
         user.execute(sa.text("update charge set cents = 10 where id = 1"))
         await worker.commit(runs, left=1)
         assert (worker.states(runs), worker.errors) == (["succeeded", "running", "succeeded"], {})
@@ -250,46 +250,46 @@ async def test_a_locked_row_holds_up_only_its_own_run(worker, place, monkeypatch
             monkeypatch.setattr(group_commit, "WAIT_SECONDS", 0.0 if end == "too long" else 1e6)
             await worker.commit([])
     await worker.commit([])
-    assert place.sql("select cents from charge order by id") == [1, 10 if too_long else 11, 1]
+    assert user_store.sql("select cents from charge order by id") == [1, 10 if too_long else 11, 1]
     assert ["lock" in str(error).lower() for error in worker.errors.values()] == [True] * too_long
 
 
 @on(POSTGRES)
-async def test_a_run_that_a_user_has_locked_keeps_its_writes(worker, place):
+async def test_a_run_that_a_user_has_locked_keeps_its_writes(worker, user_store):
     runs = worker.begin(2)
     for n, ctx in enumerate(runs):
         ctx.write(INSERT, {"id": n})
-    with place.engine.begin() as user:
+    with user_store.engine.begin() as user:
         user.execute(sa.text("select from rota.run where job_id = :id for update"), {"id": runs[0].job_id})
         await worker.commit(runs, left=1)
-        assert place.charges() == [1]
+        assert user_store.charges() == [1]
     await worker.commit([])
-    assert (place.charges(), worker.refused) == ([0, 1], {})
+    assert (user_store.charges(), worker.refused) == ([0, 1], {})
 
 
 @on_servers
-async def test_two_workers_that_update_the_same_rows_lose_no_attempt(worker, place):
-    place.sql("insert into charge values (0, 0), (1, 0), (2, 0), (3, 0)")
-    other, runs = Worker(place), worker.begin(60)
+async def test_two_workers_that_update_the_same_rows_lose_no_attempt(worker, user_store):
+    user_store.sql("insert into charge values (0, 0), (1, 0), (2, 0), (3, 0)")
+    other, runs = Worker(user_store), worker.begin(60)
     for n, ctx in enumerate(runs):
         ctx.write(ADD, [{"id": (n * step) % 4} for step in (1, -1)])
     await asyncio.gather(worker.commit(runs[:30]), other.commit(runs[:29:-1]))
-    assert (place.sql("select cents from charge order by id"), worker.errors | other.errors) == ([30] * 4, {})
+    assert (user_store.sql("select cents from charge order by id"), worker.errors | other.errors) == ([30] * 4, {})
 
 
 @on(POSTGRES)
-async def test_writes_have_the_settings_of_the_user(worker, place):
+async def test_writes_have_the_settings_of_the_user(worker, user_store):
     (ctx,) = worker.begin()
     settings = "current_setting('enable_seqscan') = 'on' and current_setting('plan_cache_mode') = 'auto'"
     ctx.write(f"insert into charge select 1 where {settings}")
     await worker.commit([ctx])
-    assert place.charges() == [1]
+    assert user_store.charges() == [1]
 
 
 @on(POSTGRES)
-async def test_a_pooler_needs_no_prepared_statements(place, make_pgbouncer):
-    worker = Worker(place)
-    worker.pools = Pools(type(place.store)(make_pgbouncer(store=place.url).url), 1)
+async def test_a_pooler_needs_no_prepared_statements(user_store, make_pgbouncer):
+    worker = Worker(user_store)
+    worker.pools = Pools(type(user_store.store)(make_pgbouncer(store=user_store.url).url), 1)
     for n, ctx in enumerate(worker.begin(8)):
         ctx.write(INSERT, {"id": n})
         assert (
@@ -297,7 +297,7 @@ async def test_a_pooler_needs_no_prepared_statements(place, make_pgbouncer):
         )
     await worker.pools.close()
     worker.pools.store.close()
-    assert place.charges() == list(range(8))
+    assert user_store.charges() == list(range(8))
 
 
 # Values.
@@ -305,10 +305,10 @@ async def test_a_pooler_needs_no_prepared_statements(place, make_pgbouncer):
 
 @pytest.mark.tier("core")
 @on_every_store
-async def test_values_are_bound_and_copied(worker, place):
+async def test_values_are_bound_and_copied(worker, user_store):
     note = sa.Table("note", sa.MetaData(), sa.Column("n", sa.Integer), sa.Column("a", sa.Text), sa.Column("b", sa.JSON))
-    note.drop(place.engine, checkfirst=True)
-    note.create(place.engine)
+    note.drop(user_store.engine, checkfirst=True)
+    note.create(user_store.engine)
     (ctx,), odd, data = worker.begin(), "'); drop table charge; -- :n %s \\ ? $1 \r\n", {"n": 0}
     row, chosen = {"n": 0, "a": odd}, []
     ctx.write("insert into note (n, a) values (:n, :a)", row)
@@ -325,21 +325,21 @@ async def test_values_are_bound_and_copied(worker, place):
         ctx.write(*statement(n))
         chosen.append(1)
     await worker.commit([ctx])
-    with place.engine.connect() as connection:
+    with user_store.engine.connect() as connection:
         rows = connection.execute(note.select().order_by(note.c.n)).all()
     assert (rows, worker.errors) == ([(0, odd, None), (1, None, {"n": 1}), (2, None, {"n": 2}), (3, "4", {"n": 3})], {})
-    note.drop(place.engine)
+    note.drop(user_store.engine)
 
 
 @on_every_store
-async def test_a_default_in_python_sees_the_context_variables_of_its_run(worker, place):
+async def test_a_default_in_python_sees_the_context_variables_of_its_run(worker, user_store):
     price = ContextVar("price")
     table = sa.Table("charge", sa.MetaData(), sa.Column("id"), sa.Column("cents", default=lambda: price.get()))  # noqa: PLW0108
     runs, insert = worker.begin(2), table.insert()
     for n, ctx in enumerate(runs):
         copy_context().run(lambda n=n, ctx=ctx: (price.set(10 + n), ctx.write(insert, {"id": n})))
     await worker.commit(runs)
-    assert place.sql("select cents from charge order by id") == [10, 11]
+    assert user_store.sql("select cents from charge order by id") == [10, 11]
 
 
 @on("sqlite")
@@ -398,7 +398,7 @@ both_kinds = pytest.mark.parametrize("awaited", [False, True])
 @pytest.mark.tier("core")
 @on_every_store
 @both_kinds
-async def test_pending_writes_join_the_next_transaction_that_commits(worker, place, awaited):
+async def test_pending_writes_join_the_next_transaction_that_commits(worker, user_store, awaited):
     def fail(_):
         ctx.write(INSERT, {"id": 2})
         raise KeyError
@@ -412,9 +412,9 @@ async def test_pending_writes_join_the_next_transaction_that_commits(worker, pla
     ctx.follow(send.call(1))
     with pytest.raises(KeyError):
         await block(ctx, fail, awaited=awaited)
-    assert (place.charges(), worker.cluster.stored()) == ([], 0)
+    assert (user_store.charges(), worker.cluster.stored()) == ([], 0)
     assert await block(ctx, count, awaited=awaited) == [1]
-    assert (place.charges(), worker.cluster.stored(), worker.states([ctx])) == ([1, 3], 1, ["succeeded"])
+    assert (user_store.charges(), worker.cluster.stored(), worker.states([ctx])) == ([1, 3], 1, ["succeeded"])
     with pytest.raises(Refused, match="has ended"):
         ctx.write(INSERT, {"id": 4})
 
@@ -422,7 +422,7 @@ async def test_pending_writes_join_the_next_transaction_that_commits(worker, pla
 @pytest.mark.tier("core")
 @on_every_store
 @pytest.mark.parametrize("awaited", [False, True])
-async def test_a_transaction_does_not_commit_after_its_attempt_was_given_up(worker, place, awaited):
+async def test_a_transaction_does_not_commit_after_its_attempt_was_given_up(worker, user_store, awaited):
     def overrun(_):
         ctx.write(INSERT, {"id": 1})
         ctx._attempt.execution.phase = "given_up"
@@ -430,7 +430,7 @@ async def test_a_transaction_does_not_commit_after_its_attempt_was_given_up(work
     (ctx,) = worker.begin()
     with pytest.raises(Superseded):
         await block(ctx, overrun, awaited=awaited)
-    assert (place.charges(), worker.states([ctx])) == ([], ["running"])
+    assert (user_store.charges(), worker.states([ctx])) == ([], ["running"])
 
 
 @pytest.mark.tier("core")
@@ -459,7 +459,7 @@ async def test_an_attempt_fails_if_it_leaves_its_pending_writes_in_an_open_block
 
 
 @on("sqlite")
-async def test_another_task_cannot_write_while_a_block_is_open(worker, place):
+async def test_another_task_cannot_write_while_a_block_is_open(worker, user_store):
     async def bystander():
         await opened.wait()
         ctx.write(INSERT, {"id": 1})
@@ -472,7 +472,7 @@ async def test_another_task_cannot_write_while_a_block_is_open(worker, place):
             await task
         await asyncio.to_thread(ctx.write, INSERT, {"id": 2})
     await returns(ctx)
-    assert place.charges() == [2]
+    assert user_store.charges() == [2]
 
 
 # Checkpoints.
@@ -481,7 +481,7 @@ async def test_another_task_cannot_write_while_a_block_is_open(worker, place):
 @pytest.mark.tier("core")
 @on_every_store
 @both_kinds
-async def test_a_portion_commits_with_its_checkpoint_under_the_fence(worker, place, awaited):
+async def test_a_portion_commits_with_its_checkpoint_under_the_fence(worker, user_store, awaited):
     def portion(n):
         return lambda connection: connection.execute(sa.text(INSERT), {"id": n})
 
@@ -489,46 +489,46 @@ async def test_a_portion_commits_with_its_checkpoint_under_the_fence(worker, pla
     await block(ctx, portion(1), awaited=awaited, checkpoint={"row": 1})
     with pytest.raises(sa.exc.IntegrityError):
         await block(ctx, portion(1), awaited=awaited, checkpoint={"row": 2})
-    assert (ctx.last_checkpoint, place.charges(), worker.states([ctx])) == ({"row": 1}, [1], ["running"])
+    assert (ctx.last_checkpoint, user_store.charges(), worker.states([ctx])) == ({"row": 1}, [1], ["running"])
     for _ in range(2):
         await block(ctx, lambda _: ctx.checkpoint(5), awaited=awaited, checkpoint="unknown")
-    worker.cluster.run(place.store.settle([ctx._attempt.end("release")]))
+    worker.cluster.run(user_store.store.settle([ctx._attempt.end("release")]))
     with pytest.raises(Superseded):
         await block(ctx, portion(3), awaited=awaited, checkpoint={"row": 3})
-    assert (worker.cluster.shown(ctx.job_id).runs[0]["checkpoint"], place.charges()) == (5, [1])
+    assert (worker.cluster.shown(ctx.job_id).runs[0]["checkpoint"], user_store.charges()) == (5, [1])
 
 
 @pytest.mark.tier("core")
 @on_every_store
-async def test_the_latest_checkpoint_survives_a_redrive_but_not_its_run(worker, place):
+async def test_the_latest_checkpoint_survives_a_redrive_but_not_its_run(worker, user_store):
     async def kept():
-        connection = place.store.async_connection("test")
-        await place.store.run_housekeeping(connection, 1e6, lambda _: asyncio.sleep(0, []))
+        connection = user_store.store.async_connection("test")
+        await user_store.store.run_housekeeping(connection, 1e6, lambda _: asyncio.sleep(0, []))
         await connection.close()
-        return place.sql(
-            f"select count(*) from {'rota.run_checkpoint' if place.engine.name == 'postgresql' else 'rota_run_checkpoint'}"
+        return user_store.sql(
+            f"select count(*) from {'rota.run_checkpoint' if user_store.engine.name == 'postgresql' else 'rota_run_checkpoint'}"
         )[0]
 
     (ctx,), cluster = worker.begin(), worker.cluster
     await block(ctx, lambda _: None, awaited=False, checkpoint="first")
     ctx.checkpoint("é" * 29_000)
-    cluster.run(place.store.settle([ctx._attempt.end("dead", "failed")]))
+    cluster.run(user_store.store.settle([ctx._attempt.end("dead", "failed")]))
     assert await kept() == 1
-    with Client(place.store) as client:
+    with Client(user_store.store) as client:
         client.redrive(job=ctx.job_id)
     cluster.testbed.pass_time(60)
     (again,) = cluster.begin(cluster.join("worker"), *cluster.claim(cluster.join()))
     assert json.loads(again.checkpoint) == "é" * 29_000
-    cluster.run(place.store.settle([End(again.key, again.fence, "succeeded")]))
+    cluster.run(user_store.store.settle([End(again.key, again.fence, "succeeded")]))
     assert await kept() == 0
 
 
 @on_every_store
-async def test_only_a_new_checkpoint_starts_the_count_of_lost_workers_again(worker, place):
+async def test_only_a_new_checkpoint_starts_the_count_of_lost_workers_again(worker, user_store):
     (ctx,), cluster, losses = worker.begin(), worker.cluster, []
     for value in (1, 2, 3, 4, 4, 4):
         await block(ctx, lambda _: None, awaited=False, checkpoint=value)
-        cluster.run(place.store.leave(cluster.shown(ctx.job_id).runs[0]["owner"]))
+        cluster.run(user_store.store.leave(cluster.shown(ctx.job_id).runs[0]["owner"]))
         cluster.recover(scheduler := cluster.join())
         losses += [
             run.losses
@@ -546,17 +546,17 @@ async def test_a_checkpoint_that_cannot_be_committed_is_refused(worker, value, m
 
 
 @on(POSTGRES)
-async def test_an_attempt_cannot_go_on_if_the_commit_of_a_portion_has_no_answer(worker, place):
-    place.sql(
+async def test_an_attempt_cannot_go_on_if_the_commit_of_a_portion_has_no_answer(worker, user_store):
+    user_store.sql(
         "create function cut() returns trigger language plpgsql as 'begin perform pg_terminate_backend(pg_backend_pid()); return null; end'"
     )
-    place.sql(
+    user_store.sql(
         "create constraint trigger cut after insert on charge initially deferred for each row execute function cut()"
     )
     (ctx,) = worker.begin()
     with pytest.raises(Unreachable):
         await block(ctx, lambda _: ctx.write(INSERT, {"id": 1}), awaited=False, checkpoint=1)
-    place.sql("drop function cut cascade")
+    user_store.sql("drop function cut cascade")
     with pytest.raises(Unreachable, match="does not know"):
         await block(ctx, lambda _: None, awaited=False, checkpoint=1)
     assert judge(ctx._attempt, None, None, 0.5).kind == "snooze"

@@ -9,7 +9,7 @@ import pytest
 import rights
 from rota.sched.node.settings import Settings
 
-from tests import trust
+from tests import roles
 
 ROOT = Path(__file__).resolve().parents[3]
 FILE = ROOT / "compose" / "compose.yaml"
@@ -61,8 +61,8 @@ def test_no_url_contains_a_variable_because_compose_cannot_escape_it():
 
 
 def test_the_nodes_get_the_documented_rights():
-    assert f"```sql{rights.GRANTS}```" in trust.PAGE
-    assert trust.permissions("schedulers, workers") == rights.PERMISSIONS
+    assert f"```sql{rights.GRANTS}```" in roles.PAGE
+    assert roles.permissions("schedulers, workers") == rights.PERMISSIONS
 
 
 def test_the_root_of_the_volume_is_the_data_folder_of_every_version_of_postgres():

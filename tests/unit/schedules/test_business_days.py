@@ -144,8 +144,10 @@ def test_a_rolled_schedule_can_start_far_ahead():
 
 def test_an_interval_that_loses_its_calendar_returns_to_its_day():
     old = every("7d", calendar="DE", roll="next").anchored(utc("2030-04-15 09:00"))
-    place = TimingState(utc("2030-04-23 09:00"), utc("2030-04-23 09:00"), utc("2030-04-15 09:00"), paused=False, live=0)
-    assert amend(old, every("7d"), "job", place, utc("2030-04-16")).settled.next == utc("2030-04-22 09:00")
+    timing = TimingState(
+        utc("2030-04-23 09:00"), utc("2030-04-23 09:00"), utc("2030-04-15 09:00"), paused=False, live=0
+    )
+    assert amend(old, every("7d"), "job", timing, utc("2030-04-16")).settled.next == utc("2030-04-22 09:00")
 
 
 def test_a_preview_names_the_holiday():
@@ -250,5 +252,5 @@ def test_the_newest_release_of_holidays_decides():
 )
 def test_an_edit_counts_a_rolled_run_for_its_own_month(old, new, cursor, now, expected):
     old, new = (cron(text, calendar=roll and "DE", roll=roll) for text, roll in (old, new))
-    place = TimingState(utc(cursor), utc(cursor), utc("2030-01-01"), paused=False, live=0)
-    assert amend(old, new, "job", place, utc(now)).settled.next == utc(expected)
+    timing = TimingState(utc(cursor), utc(cursor), utc("2030-01-01"), paused=False, live=0)
+    assert amend(old, new, "job", timing, utc(now)).settled.next == utc(expected)

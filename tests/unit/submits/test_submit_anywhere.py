@@ -289,7 +289,7 @@ def test_a_worker_warns_if_its_app_submits_to_another_store(stores, caplog):
     assert f"app shop submits its jobs to {stores[1]}, but this worker" in record.message
 
 
-def test_a_sandbox_refuses_what_is_surely_no_connection():
+def test_a_sandbox_refuses_what_cannot_be_a_connection():
     app, note = shop()
     with Sandbox(app), pytest.raises(UsageError, match=r"connection is a builtins\.str"):
         note.call().submit(connection="db")

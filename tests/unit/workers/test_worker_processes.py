@@ -32,17 +32,17 @@ def clock(monkeypatch):
 
 
 def test_the_pause_grows_while_processes_end_early_and_starts_again_after_a_healthy_time(clock):
-    place = worker_processes._Supervised(Process, healthy=15.0)
+    supervised = worker_processes._Supervised(Process, healthy=15.0)
 
     def pause_after(life):
         clock.now += life
-        ended, place.process.exitcode = place.process, 1
-        place.tend()
-        place.tend()
-        assert place.process is ended
-        pause, clock.now = place.due - clock.now, place.due
-        place.tend()
-        assert place.process is not ended
+        ended, supervised.process.exitcode = supervised.process, 1
+        supervised.tend()
+        supervised.tend()
+        assert supervised.process is ended
+        pause, clock.now = supervised.due - clock.now, supervised.due
+        supervised.tend()
+        assert supervised.process is not ended
         return pause
 
     assert [pause_after(1.0) for _ in range(8)][-1] >= 15.0
@@ -73,56 +73,56 @@ def test_the_replacement_of_a_process_that_starts_slowly_may_be_slow_too(clock):
     assert [survives(starts, clock, seconds) for seconds in (500, 1400, 5000)] == [True, True, False]
 
 
-def outgoing_place():
-    place = worker_processes._Supervised(Process, healthy=15.0)
-    place.process.state = State(serving=True, recycle_reason="has run enough jobs")
-    place.tend()
-    return place
+def outgoing():
+    supervised = worker_processes._Supervised(Process, healthy=15.0)
+    supervised.process.state = State(serving=True, recycle_reason="has run enough jobs")
+    supervised.tend()
+    return supervised
 
 
 def test_an_outgoing_process_retires_only_when_its_successor_serves():
-    place = outgoing_place()
-    old, new = place.living()
-    place.tend()
+    supervised = outgoing()
+    old, new = supervised.living()
+    supervised.tend()
     assert not old.retires
     new.state = State(serving=True)
-    place.tend()
-    assert (old.retires, place.living()) == (True, [new, old])
+    supervised.tend()
+    assert (old.retires, supervised.living()) == (True, [new, old])
 
 
 def test_an_outgoing_process_continues_while_its_successors_fail(clock):
-    place = outgoing_place()
-    old, new = place.living()
+    supervised = outgoing()
+    old, new = supervised.living()
     new.exitcode = 3
-    place.tend()
-    place.tend()
-    assert place.living() == [old]
+    supervised.tend()
+    supervised.tend()
+    assert supervised.living() == [old]
     clock.now += 1
-    place.tend()
-    assert (old.retires, len(place.living())) == (False, 2)
+    supervised.tend()
+    assert (old.retires, len(supervised.living())) == (False, 2)
 
 
 def test_a_successor_takes_the_place_of_an_outgoing_process_that_dies():
-    place = outgoing_place()
-    old, new = place.living()
+    supervised = outgoing()
+    old, new = supervised.living()
     old.exitcode = -9
-    place.tend()
-    place.tend()
-    assert place.living() == [new]
+    supervised.tend()
+    supervised.tend()
+    assert supervised.living() == [new]
 
 
 @pytest.mark.tier("rest")
 def test_retired_processes_do_not_pile_up(caplog):
-    place = outgoing_place()
+    supervised = outgoing()
     for _ in range(50):
-        for each in place.living():
+        for each in supervised.living():
             each.state = State(serving=True, recycle_reason="has run enough jobs")
-        place.tend()
-    assert (len(place.living()), place.process.retires) == (1 + MOST_RETIRED, False)
+        supervised.tend()
+    assert (len(supervised.living()), supervised.process.retires) == (1 + MOST_RETIRED, False)
     assert caplog.text.count("raise the limit") == 1
-    place.retired[0].exitcode = 0
-    place.tend()
-    assert place.successor is not None
+    supervised.retired[0].exitcode = 0
+    supervised.tend()
+    assert supervised.successor is not None
 
 
 def test_processes_share_their_locks_on_a_python_without_memfd_create(monkeypatch):

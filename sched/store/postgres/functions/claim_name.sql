@@ -1,5 +1,5 @@
 -- Whether a new schedule may take a name. Tenants can share a name with each other, but not with a job without a
--- tenant. No index can say that, so the submits of a new name wait in line for a row among the idempotency keys. They
+-- tenant. No index can say that, so the submits of a new name wait in line for a row among the job keys. They
 -- update the row, so that a transaction with an older snapshot gets a serialization failure.
 create or replace function rota.claim_name(name text, tenant text) returns boolean language plpgsql as $$
 #variable_conflict use_variable

@@ -8,9 +8,9 @@ begin
   if not found then
     return false;
   elsif shared.job_id is null then
-    return tenant is null and rota.key_is_held(scope, key, null);
+    return tenant is null and rota.key_is_taken(scope, key, null);
   end if;
-  return tenant is not null and rota.key_is_held(scope, key, '');
+  return tenant is not null and rota.key_is_taken(scope, key, '');
 end $$;
 
 grant execute on function rota.key_is_crossed to public;

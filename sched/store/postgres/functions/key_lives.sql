@@ -1,4 +1,4 @@
--- Whether an idempotency key still holds after its `until`, because its job is scheduled, live or dead, or has ended in the last
+-- Whether a job key still holds after its `until`, because its job is scheduled, live or dead, or has ended in the last
 -- 7 days. A key that has been freed expires at 'epoch'. This is a function, so that only a submit that meets an expired key opens
 -- these tables.
 create or replace function rota.key_lives(job uuid, expiry timestamptz) returns boolean language plpgsql stable as $$

@@ -6,7 +6,7 @@ create or replace function rota.start_or_signal(
   key text,
   signal text,
   value jsonb default 'null',
-  signal_key text default null,             -- an idempotency key for the signal
+  signal_key text default null,             -- a job key for the signal
   queue text default null,
   tenant text default null,
   after interval default null

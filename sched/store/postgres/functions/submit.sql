@@ -153,7 +153,7 @@ begin
       where case when submit.tenant is null then true else rota.guard_key('', submit.key, submit.tenant) end
       on conflict (scope, key, tenant) do update
         set job_id = excluded.job_id, request = excluded.request, until = excluded.until
-        where case when k.job_id is null then not rota.key_is_held(k.scope, k.key, null)
+        where case when k.job_id is null then not rota.key_is_taken(k.scope, k.key, null)
           else k.until < clock_timestamp() and not rota.key_lives(k.job_id, k.until) end;
       exit when found;
       perform rota.check_key_tenant(submit.key, submit.tenant);

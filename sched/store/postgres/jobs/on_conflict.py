@@ -1,6 +1,6 @@
 """Statements for `on_conflict` (`sched/store/common/on_conflict.py`).
 
-The row of an idempotency key in the table `key` names the job that has it. Replaced jobs and cancelled runs get no
+The row of a job key in the table `key` names the job that has it. Replaced jobs and cancelled runs get no
 further attempt.
 """
 

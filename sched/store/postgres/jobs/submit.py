@@ -64,7 +64,7 @@ _COMMON = attrgetter(*(name for name in SUBMITTED if name != "args"), "when", "k
 _BETWEEN = "\x1e"
 """Separates the arguments of jobs that are alike. JSON text cannot contain this character."""
 
-# Takes the idempotency keys of the new jobs. If a key is still in use, the new job with that key is not stored.
+# Takes the job keys of the new jobs. If a key is still in use, the new job with that key is not stored.
 # `offset 0` makes the statement lock guards and keys in one order.
 KEYED = f"""keyed as (
   insert into rota.key as k (scope, key, tenant, job_id, request, until)
@@ -73,12 +73,12 @@ KEYED = f"""keyed as (
   where case when tenant is null then true else rota.guard_key(scope, key, tenant) end
   on conflict (scope, key, tenant) do update
     set job_id = excluded.job_id, request = excluded.request, until = excluded.until
-    where case when k.job_id is null then not rota.key_is_held(k.scope, k.key, null)
+    where case when k.job_id is null then not rota.key_is_taken(k.scope, k.key, null)
       else k.until < clock_timestamp() and not rota.key_lives(k.job_id, k.until) end
   returning scope, key, job_id
 ),
 """
-# Locks idempotency keys in a fixed order, so that two submits cannot deadlock. An unused key gets a row that has
+# Locks job keys in a fixed order, so that two submits cannot deadlock. An unused key gets a row that has
 # already expired, so that there is a row to lock. `where false` locks a row without changing it.
 RESERVE_KEYS = """
 insert into rota.key as k (scope, key, tenant, job_id, request, until)

@@ -16,7 +16,7 @@ alter table rota.duty set (fillfactor = 50,
 alter table rota.key set (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
 alter table rota.dead set (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 
--- Append-only. If the first vacuum freezes all rows, no later vacuum reads them. New days get the same settings (days.py).
+-- Append-only. If the first vacuum freezes all rows, no later vacuum reads them. New days get the same settings (create_history_days.py).
 do $$
 declare day regclass;
 begin

@@ -1,5 +1,5 @@
 -- Events wait here until a scheduler has published them. Triggers add them in the transaction of the change that they report, so
--- an event exists if and only if its change was committed. `rota events --on` creates the other triggers (sched/store/postgres/events.py).
+-- an event exists if and only if its change was committed. `rota events --on` creates the other triggers (sched/store/postgres/upkeep/events.py).
 
 create table rota.event (
   number bigint primary key default nextval('rota.number'),

@@ -1,4 +1,4 @@
-"""Finds the tenants and the idempotency keys of jobs, for the console's lists.
+"""Finds the tenants and the job keys of jobs, for the console's lists.
 
 No index finds the key of a job, because it would slow down every submit. But a key expires a fixed time after its submit
 (KEY_SECONDS), and its job's id contains the approximate submit time. So the index by expiry narrows the search to a few rows.

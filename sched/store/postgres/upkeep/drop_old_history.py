@@ -1,4 +1,4 @@
-"""Drops old history, expired idempotency keys, and the rows of former nodes.
+"""Drops old history, expired job keys, and the rows of former nodes.
 
 A day of history is dropped with its table. DROP TABLE briefly needs an exclusive lock on all of history. While it waits for a
 reader, ending runs wait behind it. So a day stays if a transaction older than a second has history open, and DROP TABLE waits

@@ -29,8 +29,8 @@ START = 120.0
 PAGE = os.sysconf("SC_PAGE_SIZE")
 
 
-class Target:
-    """The nodes, and the URLs and passwords of their servers. Create it with `open_place`."""
+class Deployment:
+    """The nodes, and the URLs and passwords of their servers. Create it with `open_deployment`."""
 
     def __init__(self, store: str, broker: str, management: Management, logs: Path) -> None:
         self.store = store
@@ -89,19 +89,19 @@ class Target:
 
 
 @contextmanager
-def open_place(logs: Path) -> Iterator[Target]:
-    """Set up a place on the checkout's servers and remove it at the end."""
+def open_deployment(logs: Path) -> Iterator[Deployment]:
+    """Set up a deployment on the checkout's servers and remove it at the end."""
     name = f"rota_fuzz_{secrets.token_hex(4)}"
     with ExitStack() as stack:
         urls = stack.enter_context(Services(ROOT).use())
         management = Management(urls.broker, urls.management)
         store = _database(stack, urls.store, name)
         broker = _vhost(stack, management, name)
-        place = Target(store, broker, management, logs)
-        stack.callback(place.database.close)
-        stack.callback(place.nodes.stop)
-        place.start()
-        yield place
+        deployment = Deployment(store, broker, management, logs)
+        stack.callback(deployment.database.close)
+        stack.callback(deployment.nodes.stop)
+        deployment.start()
+        yield deployment
 
 
 def _database(stack: ExitStack, server: str, name: str) -> str:
