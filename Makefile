@@ -28,7 +28,7 @@ export PYTHONDONTWRITEBYTECODE :=
 demo: python ## watch real jobs survive killed processes for half a minute; needs no servers (STACK=postgres: on Postgres alone, STACK=servers: with RabbitMQ)
 	@$(SERVICES) demo "$(STACK)"
 
-test: setup ## run the unit tests, and each feature once on Postgres and RabbitMQ (with TESTS="options for pytest", it also chooses from the tiers rest and long)
+test: setup ## run the quick unit tests, and each feature once on Postgres and RabbitMQ (with TESTS="options for pytest", it also chooses from the tiers rest and long)
 	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) $(or $(TESTS),--tiers=core)
 
 # A whole run first checks for all its programs, because the set-up takes minutes.

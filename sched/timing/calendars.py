@@ -196,7 +196,7 @@ def of_code(code: str) -> Calendar:
 def unknown(name: str, stored_names: Collection[str] = ()) -> UsageError:
     """Returns the error for a name that is neither a code nor among the stored calendars."""
     stored = [each for each in stored_names if get_close_matches(name.lower(), [each.lower()], 1, 0.7)]
-    remedy = f"see `rota calendars`, store it with `rota calendars set` or `app.calendar`, or use {_ANY_CODE}"
+    remedy = f"see `rota calendars`, store it with `set_calendar`, `rota calendars set` or `app.calendar`, or use {_ANY_CODE}"
     return UsageError(f"there is no calendar {quoted(name)}: {_ask(sorted(stored)[:3] + _similar(name)) or remedy}")
 
 

@@ -65,6 +65,7 @@ def test_a_long_run_does_not_delay_the_acks_behind_it():
 STEPS = st.lists(st.tuples(st.sampled_from(["deliver", "settle", "drop", "flush"]), st.integers(1, 40)))
 
 
+@pytest.mark.tier("rest")
 @given(STEPS)
 def test_each_settled_delivery_is_acked_once_and_no_other_is_acked(steps):
     acks = AckWindow()

@@ -97,6 +97,7 @@ async def test_a_message_that_returns_comes_before_the_backlog(broker):
         assert bodies(got) == list("aabc")
 
 
+@pytest.mark.tier("rest")
 async def test_a_publish_wakes_no_process_that_was_killed_and_tells_of_a_delayed_message(broker, db, no_polls):
     room = json.dumps({MAIL: 0})
     db.execute(

@@ -53,7 +53,6 @@ async def test_mis_01_the_next_tick_fires_after_more_than_a_hundred_missed_ones(
         assert "too many to count" in reason or "ticks from this one to" in reason
 
 
-@pytest.mark.tier("core")
 async def test_mis_02_a_shorter_period_adds_no_missed_ticks_for_the_time_before_the_change(year, client):
     """Without `now` in the `max` of `amend` (sched/timing/edit.py), every minute of six days is caught up."""
     await year.begin()

@@ -8,8 +8,6 @@ from rota.sched.store.conformance import *  # noqa: F403
 from tests.store.needs import *  # noqa: F403
 from tests.store.reset import Reset
 
-pytestmark = pytest.mark.tier("core")
-
 
 @pytest.fixture(scope="module")
 def reset(module_store_url):

@@ -10,8 +10,6 @@ from rota.sched.store.postgres.causes import CAUSE
 
 from tests.store.stores import POSTGRES, on, on_every_store
 
-pytestmark = pytest.mark.tier("core")
-
 REQUESTS = "HTTPSConnectionPool(host='{0}', port=443): Max retries exceeded with url: /{0} " + "and so on " * 20
 ALIKE = [
     ("cannot reach {}: refused", "db.example.com", "db2.example.org", "localhost", "10.0.0.1", "[::1]:5432"),

@@ -8,6 +8,7 @@ from tests.store.stores import on_every_store
 pytestmark = pytest.mark.tier("core")
 
 
+@pytest.mark.tier("rest")
 @on_every_store
 @pytest.mark.parametrize("losses", [1, 2])
 def test_a_suspect_keeps_its_message_until_its_turn(user_store, losses):

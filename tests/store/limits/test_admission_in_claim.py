@@ -46,6 +46,7 @@ def test_a_new_job_does_not_overtake_a_held_run(cluster, claims):
     assert gate.states() == {"held": 2}
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(
     ("limit", "change", "starts"),
     [

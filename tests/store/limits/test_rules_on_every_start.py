@@ -48,7 +48,6 @@ def way(user_store):
         yield Way(user_store.cluster, client)
 
 
-@pytest.mark.tier("core")
 @on_every_store
 @pytest.mark.parametrize("kind", ["retry", "snooze", "release", "lost"])
 def test_after_a_cancel_no_further_attempt_begins(way, kind):
@@ -223,7 +222,6 @@ def test_a_queue_without_workers_gives_a_tenants_slot_to_a_run_that_is_not_first
     assert [each.job_id for each in gate.claim()] == [job.id]
 
 
-@pytest.mark.tier("core")
 @on_every_store
 def test_under_a_shared_limit_queues_get_their_turns_by_weight(user_store):
     cluster = user_store.cluster

@@ -8,8 +8,6 @@ from tests.store.limits.test_rules_on_every_start import SEND, way
 from tests.store.monitoring.test_filters_in_interfaces import buttons, pages
 from tests.store.stores import POSTGRES, on, on_every_store
 
-pytestmark = pytest.mark.tier("core")
-
 __all__ = ["way"]
 
 MISSPELLED = Call("send", {}, "mial")
@@ -94,7 +92,6 @@ def plain(way):
     return way.die().id
 
 
-@pytest.mark.tier("rest")
 @on(POSTGRES, "sqlite")
 @pytest.mark.parametrize(
     "dead", [failed_after_commit, replaced, key_taken, key_free_again, plain], ids=lambda each: each.__name__

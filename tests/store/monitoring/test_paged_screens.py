@@ -67,6 +67,7 @@ def end_all(cluster, outcome, reason=lambda _: "no"):
     cluster.run(cluster.store.settle([End(run.key, run.fence, outcome, reason=reason(run)) for run in begin(cluster)]))
 
 
+@pytest.mark.tier("rest")
 @on_every_store
 def test_the_pages_of_each_list_have_each_row_once(user_store):
     with Client.open(user_store.url) as client:

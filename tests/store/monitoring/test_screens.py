@@ -5,7 +5,6 @@ import html
 import re
 import time
 
-import pytest
 from rota import AsyncClient, Client, after, every
 from rota.cli.top.top import Top
 from rota.cli.web.access import Access
@@ -24,8 +23,6 @@ from rota.sched.store.postgres.jobs import needs
 
 from tests.store.stores import POSTGRES, on, on_every_store
 from tests.waiting import until
-
-pytestmark = pytest.mark.tier("core")
 
 ODD = "<img src=x>\"'&"
 

@@ -21,7 +21,7 @@ from tests.store.monitoring.test_screens import page, text
 from tests.store.order.test_order import Line, event
 from tests.store.stores import POSTGRES, on
 
-pytestmark = [pytest.mark.tier("core"), on(POSTGRES, "sqlite")]
+pytestmark = on(POSTGRES, "sqlite")
 
 KEY = '-<b>Łódź\'s "7" \\ &'
 

@@ -12,7 +12,6 @@ from rota.sched.store.status import summary
 from tests.store.order import test_order
 from tests.store.stores import POSTGRES, on, on_every_store
 
-pytestmark = pytest.mark.tier("core")
 line = test_order.line
 
 

@@ -210,7 +210,6 @@ async def test_a_job_submitted_in_a_long_transaction_is_found(how, when, cluster
         await watch.until_found(job.id)
 
 
-@pytest.mark.tier("core")
 async def test_a_job_that_was_locked_when_it_became_due_is_found(cluster, store_url, other):
     """Claims and their low watermarks have already passed it."""
     job = cluster.job(when=Once(after=0.5))

@@ -149,6 +149,7 @@ def test_a_new_day_of_history_has_the_triggers(cluster):
     assert triggers == [("awaited",), ("leave_line",), ("notify",), ("on_cancel",), ("run.succeeded",)]
 
 
+@pytest.mark.tier("rest")
 def test_a_switch_gives_up_if_a_transaction_uses_the_table_for_long(cluster, monkeypatch):
     monkeypatch.setattr(events, "SWITCH", events.SWITCH.replace("1..20", "1..1"))
     engine = cluster.store.engine("caller", 1)

@@ -13,8 +13,6 @@ from rota.sched.store.postgres.hosted import mailboxes as in_postgres
 from tests import roles
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers
 
-pytestmark = pytest.mark.tier("core")
-
 EVENTS = [("events", "task.#"), ("events", "worker.#")]
 TICK = "2030-01-01T00:00:00.000000Z"
 
@@ -114,7 +112,6 @@ def test_a_locked_run_keeps_its_note_and_does_not_hold_it_up(user_store, mail):
     assert mail.has_started(key, 1)
 
 
-@pytest.mark.tier("rest")
 def test_a_worker_can_use_all_of_it_behind_a_pooler(store_url, make_pgbouncer):
     use_all(make_pgbouncer(store=store_url).url)
 

@@ -16,6 +16,7 @@ def join(cluster, broker, kind="scheduler", **more):
     return cluster.run(cluster.store.join(NewNode(kind, "host", 1, "0", 600.0, broker, **more)))
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("other", [STORE, "RabbitMQ (vhost 'shop')", "RabbitMQ (vhost '/', namespace test)"])
 def test_a_node_of_another_broker_is_refused_until_the_others_have_left(cluster, other):
     first, second = join(cluster, RABBIT), join(cluster, RABBIT, "worker")
@@ -51,6 +52,7 @@ async def test_silent_nodes_get_a_lease_in_which_to_show_that_they_are_alive(clu
     assert bool(cluster.run(cluster.store.beat(silent, {}))) == alive
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(("former", "moved"), [(RABBIT, 2), (STORE, 0)])
 def test_a_change_publishes_waiting_runs_at_once_and_retries_at_their_time(cluster, former, moved):
     scheduler, worker = join(cluster, former), join(cluster, former, "worker")

@@ -23,8 +23,6 @@ from tests.store.conftest import PostgresTestbed
 from tests.store.stores import on_every_store
 from tests.waiting import until
 
-pytestmark = pytest.mark.tier("core")
-
 DAY = 86_400.0
 KEEP = 14 * DAY
 OLD = "20200101"
@@ -154,7 +152,6 @@ def test_a_detached_day_that_is_needed_again_is_not_attached(cluster):
     cluster.sql(f"drop table {table}_kept_{number}")
 
 
-@pytest.mark.tier("rest")
 def test_days_are_dropped_through_a_pooler(cluster, make_pgbouncer):
     old_day(cluster)
     pooled = open_store(make_pgbouncer(store=cluster.testbed.url).url)

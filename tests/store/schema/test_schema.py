@@ -28,6 +28,7 @@ def loaded(make_database):
     return url
 
 
+@pytest.mark.tier("rest")
 def test_the_readable_schema_equals_the_migrated_one(loaded, empty_store_url):
     upgrade(empty_store_url.replace("postgresql://", "postgresql+psycopg://"))
     described, migrated = catalog(loaded), catalog(empty_store_url)

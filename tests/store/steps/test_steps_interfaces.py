@@ -59,6 +59,7 @@ def asleep(shop):
     return job
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(("name", "more", "value"), [("go", "true", True), ("-a b'", "true", True), ("-a", "-5", -5)])
 def test_the_remedy_of_explain_works_when_pasted(shop, said, name, more, value):
     job = shop.submit(lambda ctx: ctx.wait_for(name), handler={"name": "waits"})
@@ -95,6 +96,7 @@ def test_the_command_takes_json_and_a_key(shop, said, capsys):
     assert (shop.run(), shop.client.wait(job, 0)) == (["succeeded"], {"n": 1})
 
 
+@pytest.mark.tier("rest")
 def test_show_and_the_page_list_steps_waits_and_signals(shop, said):
     job = asleep(shop)
     shop.client.signal(job, "other", ODD)
@@ -199,6 +201,7 @@ def test_a_message_names_the_run_of_a_schedule(shop):
     assert shop.run() == ["succeeded"]
 
 
+@pytest.mark.tier("rest")
 def test_the_console_blames_a_paused_queue_only_for_a_run_that_it_stops(shop, monkeypatch):
     if shop.user_store.url.startswith("sqlite"):  # the console opens a store of its own, which needs the same clock
         monkeypatch.setattr("rota.sched.store.sql.base.Base.adjust", shop.user_store.store.adjust)

@@ -9,7 +9,7 @@ from rota import after, at, every
 from tests.store.order.test_order import Line, event
 from tests.store.stores import POSTGRES, on
 
-pytestmark = [pytest.mark.tier("core"), on(POSTGRES, "sqlite")]
+pytestmark = on(POSTGRES, "sqlite")
 
 CALL = event.call(1)
 

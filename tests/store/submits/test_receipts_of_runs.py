@@ -13,6 +13,7 @@ from tests.store.writes.test_writes import Worker, send
 pytestmark = pytest.mark.tier("core")
 
 
+@pytest.mark.tier("rest")
 @on_every_store
 async def test_a_receipt_holds_until_a_snooze_and_lasts_as_long_as_its_run_but_not_its_schedule(user_store):
     worker, cluster = Worker(user_store), user_store.cluster

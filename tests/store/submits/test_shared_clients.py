@@ -26,6 +26,7 @@ CALL = Call("send", {}, "mail")
 OPEN = "select count(*) from pg_stat_activity where datname = current_database() and application_name = 'rota client'"
 
 
+@pytest.mark.tier("rest")
 @on(POSTGRES)
 @pytest.mark.parametrize("kind", ["threads", "tasks", "tasks of the default client"])
 async def test_a_submit_passes_those_that_wait_for_a_key(user_store, kind):
@@ -106,6 +107,7 @@ async def test_a_key_that_a_user_holds_delays_only_its_own_sender_of_a_shared_co
         assert (await held).duplicate
 
 
+@pytest.mark.tier("rest")
 @on(POSTGRES)
 @pytest.mark.usefixtures("patient")
 @pytest.mark.parametrize("error", [Unreachable("the answer is lost"), asyncio.CancelledError()], ids=["lost", "cancel"])

@@ -43,7 +43,6 @@ def submit(db, handler="shop.send", args=None, **more):
     return db.execute(sql, {"handler": handler, "args": Jsonb(args or {}), **more}).fetchone()[0]
 
 
-@pytest.mark.tier("core")
 @pytest.mark.parametrize(
     ("when", "moment"),
     [(None, {}), (at(NINE), {"at": NINE}), (after("80s"), {"after": "80 s"}), (after(0.25), {"after": "0.25 s"})],

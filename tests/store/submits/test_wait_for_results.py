@@ -15,8 +15,6 @@ from rota.sched.timing.schedule import Once, Schedule
 
 from tests.store.conftest import PostgresTestbed
 
-pytestmark = pytest.mark.tier("core")
-
 
 @pytest.fixture(params=["postgres", "sqlite"])
 def cluster(request, tmp_path):

@@ -84,6 +84,7 @@ def effects(cluster):
     return cluster.sql("select count(*)::int from effect")[0][0]
 
 
+@pytest.mark.tier("rest")
 @FORMS
 async def test_writes_and_completion_commit_together(cluster, form):
     async with context(cluster) as (ctx, attempt):
@@ -106,6 +107,7 @@ async def test_writes_and_completion_commit_together(cluster, form):
         assert (past["outcome"], past["result"]) == ("succeeded", {"n": 1})
 
 
+@pytest.mark.tier("rest")
 @FORMS
 async def test_a_result_that_is_too_large_rolls_the_block_back(cluster, form):
     async with context(cluster) as (ctx, _):
@@ -114,6 +116,7 @@ async def test_a_result_that_is_too_large_rolls_the_block_back(cluster, form):
         assert (effects(cluster), cluster.shown(ctx.job_id).state) == (0, "running")
 
 
+@pytest.mark.tier("rest")
 @FORMS
 async def test_jobs_submitted_inside_commit_with_the_transaction(cluster, form):
     async with context(cluster) as (ctx, _):
@@ -135,6 +138,7 @@ async def test_jobs_submitted_inside_commit_with_the_transaction(cluster, form):
         assert (effects(cluster), cluster.stored(), cluster.shown(ctx.job_id).state) == (1, 1, "succeeded")
 
 
+@pytest.mark.tier("rest")
 @FORMS
 async def test_a_superseded_attempt_rolls_back_and_frees_its_connection(cluster, form):
     async with context(cluster) as (ctx, attempt):
@@ -164,6 +168,7 @@ create constraint trigger refuse after insert on effect deferrable {} for each r
 """
 
 
+@pytest.mark.tier("rest")
 @FORMS
 @pytest.mark.parametrize("when", ["initially immediate", "initially deferred"])
 async def test_a_full_disk_spends_no_attempt(cluster, form, when):
@@ -177,6 +182,7 @@ async def test_a_full_disk_spends_no_attempt(cluster, form, when):
         assert "No space left on device" in verdict.error
 
 
+@pytest.mark.tier("rest")
 @FORMS
 async def test_a_lost_connection_spends_no_attempt(cluster, form):
     async with context(cluster) as (ctx, attempt):
@@ -202,6 +208,7 @@ async def test_connections_that_were_closed_in_the_pool_are_replaced(cluster, fo
         assert effects(cluster) == 1
 
 
+@pytest.mark.tier("rest")
 @FORMS
 async def test_an_error_of_another_database_spends_an_attempt(cluster, form):
     def elsewhere(_):
@@ -213,6 +220,7 @@ async def test_an_error_of_another_database_spends_an_attempt(cluster, form):
         assert judge(attempt, None, raised.value, 0.0).kind == "retry"
 
 
+@pytest.mark.tier("rest")
 @FORMS
 async def test_only_a_lost_commit_response_leaves_the_outcome_unknown(cluster, form, monkeypatch):
     commit = sa.Connection.commit

@@ -179,6 +179,7 @@ async def test_a_portion_that_the_server_rejects_is_no_outage(worker, user_store
     assert judge(ctx._attempt, None, None, 0.5).kind == "succeeded"
 
 
+@pytest.mark.tier("rest")
 @on(POSTGRES)
 @pytest.mark.parametrize("options", [None, {}, {"checkpoint": 1}], ids=["group", "block", "portion"])
 async def test_each_commit_is_durable_whatever_the_default(worker, user_store, options):

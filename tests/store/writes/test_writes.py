@@ -160,7 +160,6 @@ async def test_the_writes_of_an_attempt_that_has_lost_its_run_are_left_out(worke
     assert [key.job_id for key in worker.refused] == [runs[1].job_id]
 
 
-@pytest.mark.tier("core")
 @on_every_store
 @pytest.mark.parametrize("order", [1, -1])
 async def test_of_two_attempts_of_a_run_only_the_later_one_writes(worker, user_store, order):
@@ -395,7 +394,6 @@ async def block(ctx, body, *, awaited, **options):
 both_kinds = pytest.mark.parametrize("awaited", [False, True])
 
 
-@pytest.mark.tier("core")
 @on_every_store
 @both_kinds
 async def test_pending_writes_join_the_next_transaction_that_commits(worker, user_store, awaited):
@@ -498,7 +496,6 @@ async def test_a_portion_commits_with_its_checkpoint_under_the_fence(worker, use
     assert (worker.cluster.shown(ctx.job_id).runs[0]["checkpoint"], user_store.charges()) == (5, [1])
 
 
-@pytest.mark.tier("core")
 @on_every_store
 async def test_the_latest_checkpoint_survives_a_redrive_but_not_its_run(worker, user_store):
     async def kept():

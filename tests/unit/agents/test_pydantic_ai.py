@@ -89,7 +89,6 @@ def refunds(box):
         return sorted(connection.scalars(sa.text("select cents from refund")))
 
 
-@pytest.mark.tier("core")
 @KINDS
 def test_a_resume_repeats_no_call_of_the_model_or_of_a_tool(start, kind):
     log = []
@@ -317,6 +316,7 @@ def test_a_character_that_no_stream_can_hold_does_not_fail_the_call(start):
     assert result_of(*start(answer)) == 3
 
 
+@pytest.mark.tier("rest")
 def test_a_tool_that_is_no_step_can_wait_by_itself(start):
     agent = helper(scripted([("ask", {})]))
 

@@ -18,6 +18,7 @@ JOB = {"handler": "send_invoice"}
 WORDS = {"type": "object", "properties": {"values": {"type": "array", "items": {"type": "string"}}}}
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("name", schemas.NAMES)
 def test_every_schema_is_valid_and_named_after_its_file(name):
     schema = schemas.schema(name)

@@ -15,6 +15,7 @@ GOOD = {"v": 1, "job_id": JOB, "scheduled_for": TICK, "dispatch": 7, "handler": 
 text = st.text(st.characters(exclude_categories=["Cs"]))
 
 
+@pytest.mark.tier("rest")
 @given(st.integers(1, 2**63 - 1), text, st.none() | text)
 def test_a_work_message_survives_encoding(number, handler, tenant):
     body = encode(Dispatch(number, JOB, TICK, "q", handler, tenant))

@@ -121,6 +121,7 @@ _VALUES = st.recursive(
 )
 
 
+@pytest.mark.tier("rest")
 @given(st.dictionaries(_NAMES, _VALUES) | _VALUES)
 def test_an_envelope_of_any_form_can_be_shown(envelope):
     job = row({"_celery": envelope, "id": 1})

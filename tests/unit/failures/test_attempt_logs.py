@@ -24,6 +24,8 @@ from rota.sched.base import masks
 from rota.testing import Sandbox
 from rota.workers.attempts.log_buffer import END, ROOM, LogBuffer, ReadLog, parse, with_log
 
+pytestmark = pytest.mark.tier("rest")
+
 log = logging.getLogger("attempt_logs")
 
 
@@ -328,7 +330,6 @@ def test_many_lines_take_no_more_memory_than_few():
     assert peak(10_000) < peak(100) + 1000
 
 
-@pytest.mark.tier("rest")
 @given(st.lists(st.tuples(st.text(max_size=8), st.integers(1, 400)), min_size=1, max_size=60), st.booleans())
 def test_a_log_has_the_first_and_the_last_lines_and_counts_the_others(texts, shared):
     size = 4000

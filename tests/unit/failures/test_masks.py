@@ -106,6 +106,7 @@ UNNAMED = [
 ]
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("seed", range(3))
 def test_no_spelling_of_a_secret_reaches_the_store(seed):
     dice = random.Random(seed)

@@ -89,6 +89,7 @@ def test_the_clean_up_reads_the_finished_steps_in_their_order(app, heard):
     assert repr(run.steps) == repr({"reserve": {"z": 1, "a": [2.5]}, "paid": 30, "box": None})
 
 
+@pytest.mark.tier("rest")
 def test_the_clean_up_reads_more_steps_than_arguments_or_a_view_can_hold(app, tidy, heard):
     @app.handler(on_cancel=tidy)
     def upload(ctx: Context):
@@ -169,6 +170,7 @@ def test_a_shared_child_holds_up_no_clean_up(app, tidy, book, heard):
     assert [child.state for run in heard for child in run.children["hotel"]] == ["sleeping"]
 
 
+@pytest.mark.tier("rest")
 def test_a_clean_up_says_for_which_one_it_waits_and_goes_on_if_that_dies(app, tidy, heard):
     @app.handler
     def refund(_cancelled: CancelledRun):

@@ -34,6 +34,7 @@ def test_the_handler_gets_the_run_its_arguments_and_its_error_once_for_each_deat
     assert [each.redrives for each, *_ in heard] == [0, 1]
 
 
+@pytest.mark.tier("rest")
 def test_neither_the_job_for_a_death_nor_its_children_cause_another():
     app, numbers = App("shop"), iter([1, 2])  # a redrive would not repeat an equal submit
 
@@ -55,6 +56,7 @@ def test_neither_the_job_for_a_death_nor_its_children_cause_another():
         assert [run.handler for run in sandbox.advance("1d")] == ["alert", "mail", "mail"]
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("way", ["submit", "follow"])
 def test_a_restarted_loop_is_reported_again_when_it_dies_after_a_success(way):
     app, works = App("shop"), iter([False, True, True, False, False])
@@ -74,6 +76,7 @@ def test_a_restarted_loop_is_reported_again_when_it_dies_after_a_success(way):
         assert [run.handler for run in sandbox.advance("1d")] == ["poll", "restart", *["poll"] * 3, "restart", "poll"]
 
 
+@pytest.mark.tier("rest")
 def test_each_dead_tick_of_a_schedule_is_reported():
     app, ticks = App("shop"), set()
 

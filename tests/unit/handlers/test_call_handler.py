@@ -107,6 +107,7 @@ CALLABLES = {
 }
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("kind", CALLABLES)
 def test_any_callable_runs_to_its_end_with_the_annotated_types(kind):
     ran = run(CALLABLES[kind], order=ID)
@@ -203,6 +204,7 @@ LAZY = {
 }
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("is_async", [False, True])
 @pytest.mark.parametrize("kind", LAZY)
 def test_a_run_that_returns_its_work_undone_is_dead(kind, is_async):
@@ -278,6 +280,7 @@ def interrupts():
     raise KeyboardInterrupt
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("work", [lambda: sys.exit(3), exits, exits_in_a_task, passing(exits_in_a_task), interrupts])
 def test_an_exit_fails_only_the_attempt(work):
     ran = run(work)

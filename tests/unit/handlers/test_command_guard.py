@@ -9,7 +9,10 @@ import sys
 
 import pytest
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="other systems have no /proc")
+pytestmark = [
+    pytest.mark.tier("rest"),
+    pytest.mark.skipif(sys.platform != "linux", reason="other systems have no /proc"),
+]
 
 WORKER = """
 import datetime, multiprocessing, os, subprocess, sys, threading, time, types

@@ -60,6 +60,7 @@ def test_what_cannot_be_found_or_imported_is_an_error(project, discover, files, 
         load_app("big.app:app")
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(("how", "name"), [(["-m", "big.jobs"], "big-jobs-clean"), (["script.py"], "script-clean")])
 def test_a_script_gives_its_handlers_the_names_that_a_worker_does(project, tmp_path, how, name):
     project("'big'", dict.fromkeys(["jobs.py", "../script.py"], f"{HANDLER}print(clean.name)"))

@@ -97,6 +97,7 @@ def test_a_hook_that_fails_after_the_handler_rolls_its_block_back(shop):
     assert (shop.run(place), shop.rows) == (["retry", "succeeded"], [1])
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("request_", [Cancel("withdrawn"), Snooze(5)])
 @pytest.mark.parametrize("inner", [Session, sa.Connection.begin_nested])
 @pytest.mark.parametrize("call", ["write", "follow"])
@@ -163,6 +164,7 @@ def test_a_snooze_or_cancel_that_would_discard_a_call_is_refused(shop, place, re
     assert f"{request_.__name__} would discard {lost}" in shop.reasons[0]
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("place", ["handler", "step", "block"])
 @pytest.mark.parametrize("error", [Cancel, asyncio.CancelledError])
 def test_a_requested_cancel_discards_the_calls_and_says_so(shop, place, error):

@@ -125,6 +125,7 @@ def test_a_submission_keeps_the_members_of_a_generator_for_a_second_submit():
     assert [len(new_jobs([batch])[0].needs) for _ in range(2)] == [3, 3]
 
 
+@pytest.mark.tier("rest")
 def test_a_schedule_follows_each_tick_with_a_batch():
     with Sandbox(app) as sandbox:
         sandbox.client.submit(nightly.call(), every("1h"))

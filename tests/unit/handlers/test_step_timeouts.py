@@ -41,6 +41,7 @@ async def limited(way, seconds, work):
         return await work
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("way", ["timeout", "wait_for", "anyio"])
 @pytest.mark.parametrize("then", ["nothing", "a step", "a wait"])
 def test_a_timeout_lets_a_commit_end_and_then_stops_what_follows(start, during_commit, way, then):
@@ -145,6 +146,7 @@ def test_a_step_that_a_deploy_adds_does_not_get_the_stored_timeout_of_the_next_o
     assert late == {"slow"}
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("deployed", [["charge"], ["charge", "ship"]])
 def test_a_resume_that_never_reaches_the_step_which_has_timed_out_does_not_ship(start, deployed):
     names, effects = ["charge", "slow"], []

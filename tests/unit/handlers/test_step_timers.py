@@ -67,6 +67,7 @@ def test_a_stored_sleep_ends_after_a_deploy_has_changed_the_one_before_it(start)
     assert outcomes(box) == ["sleep", "succeeded"]
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("seconds", [0.05, 1.5])
 def test_a_resume_holds_back_no_timer_of_a_limiter_that_runs_share(start, seconds):
     early = [False]

@@ -97,6 +97,7 @@ def test_the_first_call_and_later_attempts_get_the_same_value(start):
     assert seen == [repr([price(), pair()])] * 2
 
 
+@pytest.mark.tier("rest")
 def test_a_deploy_may_reorder_steps_but_not_change_the_type_of_one(start):
     calls, changed, names = [], [], ["a", "b"]
 
@@ -164,6 +165,7 @@ def test_a_mistake_kills_the_run_at_once_with_a_remedy(start, monkeypatch, flow,
     assert reason in box.client.get(job).dead[0]["reason"]
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("caught", [Exception, BaseException])
 def test_a_handler_cannot_swallow_its_suspension(start, caught):
     calls = []
@@ -181,6 +183,7 @@ def test_a_handler_cannot_swallow_its_suspension(start, caught):
     assert ([run.handler for run in box.runs], calls) == (["flow", "flow", "other"], [1])
 
 
+@pytest.mark.tier("rest")
 def test_a_timeout_without_a_default_raises_at_each_resume(start):
     def flow(ctx: Context):
         try:
@@ -196,6 +199,7 @@ def test_a_timeout_without_a_default_raises_at_each_resume(start):
     assert box.client.wait(job, 0) == "reminded"
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("group", [False, True], ids=["gather", "TaskGroup"])
 def test_steps_beside_a_wait_end_before_the_run_sleeps_and_each_wait_can_wake_it(start, group):
     calls = []
@@ -299,6 +303,7 @@ def test_an_error_beside_a_wait_fails_the_attempt(start, way):
     assert outcomes(box) == ["retry", "retry", "dead"]
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("join", ["gather", "TaskGroup", "wait", "as_completed"])
 def test_a_run_does_not_sleep_while_a_task_works_outside_the_steps(start, join):
     calls = []
@@ -322,6 +327,7 @@ def test_a_run_does_not_sleep_while_a_task_works_outside_the_steps(start, join):
     assert (outcomes(box), calls) == (["sleep"], [1])
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("kind", ["signals", "steps"])
 def test_a_race_has_the_same_winner_at_each_resume(start, kind):
     winners = []
@@ -435,6 +441,7 @@ class Carrier(StrEnum):
     POST = "post"
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(
     "value", [(1, 2), {7: 1}, {"a": Decimal(1)}, Carrier.POST, date(2026, 1, 2), float("nan")], ids=repr
 )
@@ -462,6 +469,7 @@ def test_a_length_that_has_passed_counts_as_zero(start):
     assert box.client.wait(job, 0) == [None, 2]
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(
     ("later", "seen"),
     [
@@ -551,6 +559,7 @@ async def in_generator(wait):
         group.create_task(wait)
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("around", [shielded, in_anyio, in_generator])
 def test_a_run_sleeps_while_a_task_awaits_its_wait_in_another_way(start, around):
     async def flow(ctx: Context):
@@ -652,6 +661,7 @@ def any_loop(request, monkeypatch):
         yield
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(
     "race",
     [
@@ -731,6 +741,7 @@ class Undated:
     amount: Decimal
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("new", [Taxed, Undated])
 @pytest.mark.parametrize("way", ["step", "call", "call_all"])
 def test_a_result_never_comes_as_a_dict_after_a_deploy_has_changed_its_class(way, new):

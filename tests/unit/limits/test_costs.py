@@ -8,6 +8,8 @@ from rota.sched.handlers.signature import check_args
 from rota.sched.model.limits.declarations import strictest
 from rota.testing import Sandbox
 
+pytestmark = pytest.mark.tier("rest")
+
 QUOTA = Limit("model", rate="6000/m", cost="tokens")
 
 
@@ -20,7 +22,6 @@ def asking(limit=QUOTA):
     return app, ask
 
 
-@pytest.mark.tier("core")
 def test_each_start_uses_its_cost_or_the_default():
     app, ask = asking()
     with Sandbox(app) as box:

@@ -45,6 +45,7 @@ def box():
         yield box
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("which", ["open", "closed"])
 @pytest.mark.parametrize("expression", ["* 2 * * *", "15-44 0-3,23 * * sun"])
 @pytest.mark.parametrize(

@@ -6,6 +6,8 @@ from rota.sched.base.errors import Unreachable
 from rota.testing import Sandbox
 from rota.workers.execution import spending
 
+pytestmark = pytest.mark.tier("rest")
+
 QUOTA = Limit("model", rate="60/m", cost="tokens")
 """A token takes a second."""
 
@@ -21,7 +23,6 @@ def starts_of(function, *calls, limit=QUOTA, **options):
         return [round((run.at - began).total_seconds()) for run in box.advance("1h")]
 
 
-@pytest.mark.tier("core")
 @pytest.mark.parametrize(("amounts", "pause"), [([], 10), ([3, 4], 10), ([7, 7, 7], 21), ([500], 500)])
 @pytest.mark.parametrize("kind", ["sync", "async"])
 def test_the_next_start_waits_for_the_cost_or_for_the_spends_if_they_are_more(kind, amounts, pause):

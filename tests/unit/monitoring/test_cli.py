@@ -74,6 +74,7 @@ def test_an_unreachable_store_exits_3_without_its_password():
     assert "hush" not in done.output
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("words", [["jobs", "--store"], ["doctor", "--broker"], ["config", "--store"], ["worker"]])
 def test_no_traceback_shows_an_unescaped_password(words):
     url = "postgresql://u:hush@hush/hush@127.0.0.1:1/x"

@@ -12,6 +12,8 @@ from typer.testing import CliRunner
 
 from tests.unit.monitoring.test_cli import rota
 
+pytestmark = pytest.mark.tier("rest")
+
 app = App("shop")
 
 

@@ -204,6 +204,7 @@ def naps(ctx: Context) -> None:
     ctx.wait_for("go")
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("what", ["job", "schedule", "queue", "nothing", "schedule before the trigger"])
 def test_a_woken_run_is_not_promised_to_go_on_during_a_pause(box, what):
     client = box.client
@@ -248,6 +249,7 @@ def test_a_stall_of_other_jobs_does_not_come_before_the_missing_worker_of_a_publ
     assert [each.code for each in explain(view, status, held)] == ["no_worker", "stalled"]
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("state", ["waiting", "retrying"])
 @pytest.mark.parametrize(
     ("waited", "ready", "reached", "lost"),

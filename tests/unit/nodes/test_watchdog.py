@@ -80,6 +80,7 @@ def test_a_connection_for_which_the_server_does_not_work_is_cut_logged_and_repor
     assert [record.levelname for record in caplog.records] == ["WARNING"]
 
 
+@pytest.mark.tier("rest")
 def test_a_long_statement_waits_for_hours_and_costs_few_questions(process):
     process.server.works = True
     process.waiting()

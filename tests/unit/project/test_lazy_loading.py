@@ -48,6 +48,7 @@ def test_no_placeholder_is_left_in_a_member():
     ] == []
 
 
+@pytest.mark.tier("rest")
 def test_a_submit_imports_no_part_of_a_scheduler():
     code = "import sys; from rota.sched.store.postgres.store import PostgresStore as P; P.submit, P.known_handlers; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-P", "-c", code], text=True).split()

@@ -46,7 +46,7 @@ def marked(file, name, tier=None):
     return SimpleNamespace(path=ROOT / "tests" / file, nodeid=name, name=name, listchain=lambda: chain)
 
 
-WITH_CORE, WITHOUT_CORE = "store/conformance/test_postgres_conformance.py", "chaos/test_chaos.py"
+WITH_CORE, WITHOUT_CORE = "store/conformance/test_postgres.py", "chaos/test_chaos.py"
 
 
 @pytest.mark.parametrize(
@@ -91,6 +91,7 @@ time.sleep(600)
 """
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux lets a process adopt orphans")
 def test_an_interrupted_command_leaves_only_the_shared_servers(tmp_path):
     with subprocess.Popen([sys.executable, "-c", RUNNER, COMMAND], cwd=tmp_path) as runner:

@@ -63,6 +63,7 @@ def test_the_search_recognizes_an_installation_by_name(text, by_name):
     assert bool(BY_NAME.search(text)) == by_name
 
 
+@pytest.mark.tier("rest")
 def test_no_page_or_message_installs_rota_by_its_name():
     found = {str(file.relative_to(ROOT)): BY_NAME.findall(file.read_text(encoding="utf-8")) for file in texts()}
     assert {name: places for name, places in found.items() if places} == {}

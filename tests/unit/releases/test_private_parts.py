@@ -189,6 +189,7 @@ def test_the_source_uses_every_part_of_the_table():
     assert not {name for name in LISTED if name not in text}
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("part", PARTS, ids=lambda part: f"{part.place}.{re.match(r'[a-zA-Z_]+', part.names)[0]}")
 def test_the_library_has_the_part(part):
     if part.module == "django.utils.json" and version("django") < "6":

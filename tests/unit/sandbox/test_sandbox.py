@@ -58,6 +58,7 @@ def outcomes(runs):
     return [run.outcome for run in runs]
 
 
+@pytest.mark.tier("rest")
 def test_a_job_is_retried_until_it_succeeds(sandbox):
     sandbox.client.submit(send.call(number=7, fails=5))
     assert outcomes(sandbox.run_due()) == ["retry"]
@@ -75,6 +76,7 @@ def test_jobs_run_when_they_are_due(sandbox):
     assert abs(run.at - START - timedelta(hours=2)) < timedelta(seconds=1)
 
 
+@pytest.mark.tier("rest")
 def test_a_schedule_ticks_across_a_clock_change(sandbox):
     sandbox.client.submit(send.call(number=1), cron("30 8 * * *", tz="Europe/Paris"))
     ticks = [run.scheduled_for.hour for run in sandbox.advance("3d")]

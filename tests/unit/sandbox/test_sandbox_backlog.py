@@ -4,6 +4,8 @@ import pytest
 from rota import App, Limit, Submission
 from rota.testing import Sandbox
 
+pytestmark = pytest.mark.tier("rest")
+
 
 @pytest.mark.parametrize("weights", [False, True])
 @pytest.mark.parametrize("way", ["limit", "order key"])

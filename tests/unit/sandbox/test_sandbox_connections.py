@@ -12,6 +12,8 @@ from rota import App, Conflict, UsageError, after
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
+pytestmark = pytest.mark.tier("rest")
+
 app = App("mail")
 
 

@@ -11,6 +11,8 @@ from rota.sched.model.limits import PauseLimit, SetLimit
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.testing import Sandbox
 
+pytestmark = pytest.mark.tier("rest")
+
 app = App("pay")
 START = datetime(2030, 1, 1, tzinfo=UTC)
 
@@ -79,7 +81,6 @@ def test_advance_jumps_from_one_start_of_a_rate_to_the_next(rota_sandbox, claims
     assert len(claims) < 30
 
 
-@pytest.mark.tier("rest")
 def test_a_high_rate_is_reached_and_not_exceeded(rota_sandbox):
     rota_sandbox.client.submit_many([fetch.call()] * 80)
     assert 50 <= len(rota_sandbox.advance(0.505)) <= 61
@@ -90,7 +91,6 @@ def test_each_key_has_its_own_rate(rota_sandbox):
     assert minutes(rota_sandbox.advance("1h")) == [0, 0, 1, 2]
 
 
-@pytest.mark.tier("rest")
 def test_advance_finds_the_next_start_among_many_keys(rota_sandbox):
     rota_sandbox.client.submit_many(load.call(f"customer-{n}") for n in range(120) for _ in range(2))
     assert minutes(rota_sandbox.advance("1h")) == [0] * 120 + [1] * 120

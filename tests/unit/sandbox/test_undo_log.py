@@ -21,6 +21,7 @@ def select(statement):
     return [tuple(row) for row in (yield Query(statement))]
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(
     "request_",
     [

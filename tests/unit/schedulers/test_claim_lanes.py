@@ -65,6 +65,7 @@ def test_lanes_that_a_full_walk_did_not_reach_come_first_in_the_next():
     assert walk.lows == [START] * 4 + [NOW - TRAIL, START]
 
 
+@pytest.mark.tier("rest")
 @given(st.integers(1, 20), st.integers(1, 20))
 def test_an_overload_starves_no_lane(limit, per_lane):
     book, served = a_book(), Counter()

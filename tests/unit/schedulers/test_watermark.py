@@ -3,11 +3,13 @@
 import sys
 import threading
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from rota.sched.store.watermark import Watermark
 
 
+@pytest.mark.tier("rest")
 @given(st.sets(st.integers(1, 1000), max_size=40), st.randoms())
 def test_every_dispatch_up_to_the_watermark_is_confirmed_and_the_watermark_never_falls(numbers, random):
     watermark, open_, before = Watermark(), set(), 0

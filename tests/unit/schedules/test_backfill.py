@@ -17,6 +17,8 @@ from rota.sched.store.common import backfill as steps
 from rota.sched.store.conformance.testbed import Cluster
 from rota.testing import Sandbox
 
+pytestmark = pytest.mark.tier("rest")
+
 app = App("reports")
 START = datetime(2030, 3, 27, 12, tzinfo=UTC)
 

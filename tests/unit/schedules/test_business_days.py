@@ -70,6 +70,7 @@ def random_times(rng, tz, **policies):
     ])()  # fmt: skip
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("seed", range(45))
 def test_rolled_ticks_agree_with_numpy(seed):
     rng, roll = random.Random(seed), ("previous", "next", "skip")[seed % 3]

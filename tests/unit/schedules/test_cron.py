@@ -51,6 +51,7 @@ def slow_matches(expression, start, end):
         at += timedelta(hours=1)
 
 
+@pytest.mark.tier("rest")
 @given(EXPRESSIONS, st.datetimes(datetime(2024, 1, 1), datetime(2032, 1, 1)))
 @settings(max_examples=100, deadline=None)
 def test_matches_equal_those_of_the_slow_implementation(expression, start):

@@ -11,6 +11,8 @@ from rota.testing import Sandbox
 
 from tests.schedule import repeat
 
+pytestmark = pytest.mark.tier("rest")
+
 app = App("payroll")
 BERLIN = "Europe/Berlin"
 NOON = datetime(2030, 1, 31, 11, tzinfo=UTC)  # of the month's last day, in Berlin
@@ -177,7 +179,6 @@ KINDS = {
 }
 
 
-@pytest.mark.tier("rest")
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("seed", [0, *map(repeat, range(1, 20))])
 def test_each_period_has_one_run_despite_three_edits(kind, seed):

@@ -42,6 +42,7 @@ def shop():
         yield shop
 
 
+@pytest.mark.tier("rest")
 def test_a_sleeping_run_is_reported_at_its_deadline_and_goes_on(shop):
     job = shop.client.submit(shop.work.call(hours=3, token=SecretStr("hunter2"))).id
     shop.client.submit(shop.work.call(hours=0.9))
@@ -55,6 +56,7 @@ def test_a_sleeping_run_is_reported_at_its_deadline_and_goes_on(shop):
     assert (shop.client.status().late, len(shop.client.get(job).late)) == ([], 1)
 
 
+@pytest.mark.tier("rest")
 def test_a_dead_run_is_late_only_at_its_deadline_unless_it_is_saved_or_discarded(shop):
     dead, saved, discarded = (shop.client.submit(shop.work.call(fail=True)).id for _ in range(3))
     shop.advance("59m")
@@ -67,6 +69,7 @@ def test_a_dead_run_is_late_only_at_its_deadline_unless_it_is_saved_or_discarded
     assert [each.job_id for each in shop.alerts] == [dead]
 
 
+@pytest.mark.tier("rest")
 def test_a_paused_schedule_is_late_at_each_tick_and_its_resume_adds_no_alert(shop):
     shop.client.pause(job := shop.client.submit(shop.work.call(), NINE).id)
     shop.advance("60h")
@@ -76,6 +79,7 @@ def test_a_paused_schedule_is_late_at_each_tick_and_its_resume_adds_no_alert(sho
     assert shop.heard() == []
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("policies", [{}, {"misfire": "skip"}, {"misfire": "run_all", "overlap": "wait"}])
 def test_the_ticks_of_an_outage_give_one_alert(shop, policies):
     shop.client.submit(shop.work.call(), cron("0 9 * * *", **policies))
@@ -93,6 +97,7 @@ def test_ticks_that_were_skipped_together_give_one_alert_before_all_their_deadli
     assert shop.heard() == [("07 01:00", "07 04:00", 1), ("07 02:00", "07 05:00", 3)]
 
 
+@pytest.mark.tier("rest")
 def test_a_tick_that_overlap_skips_is_late_also_after_the_end_of_its_schedule(shop):
     when = cron("0 * * * *", overlap="skip", end=MONDAY + timedelta(hours=2))
     shop.client.submit(shop.work.call(hours=1.5), when, deadline="5h", name="short")
@@ -111,6 +116,7 @@ def test_a_tick_that_an_edit_or_a_calendar_takes_away_is_not_late(shop):
     assert shop.heard() == []
 
 
+@pytest.mark.tier("rest")
 def test_an_edit_moves_the_deadline(shop):
     later, sooner, never = (shop.client.submit(shop.work.call(hours=4), after("1h")).id for _ in range(3))
     shop.client.update(later, when=after("3h"))
@@ -120,6 +126,7 @@ def test_an_edit_moves_the_deadline(shop):
     assert shop.heard() == [("07 01:00", "07 01:10", 1), ("07 03:00", "07 04:00", 1)]
 
 
+@pytest.mark.tier("rest")
 def test_a_shorter_deadline_does_not_make_an_earlier_success_late(shop):
     job = shop.client.submit(shop.work.call(hours=2), NINE, deadline="10h").id
     shop.advance("12h")

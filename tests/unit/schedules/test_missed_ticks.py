@@ -19,6 +19,8 @@ from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.schedule_policies import MISFIRE, Overlap
 from rota.sched.timing.ticks import fires, first_tick, jitter_of, next_tick
 
+pytestmark = pytest.mark.tier("rest")
+
 START = datetime(2027, 3, 28, tzinfo=UTC)
 MINUTE = timedelta(minutes=1)
 BASES = st.sampled_from(

@@ -49,6 +49,7 @@ def random_rule(rng: random.Random, freq: str) -> str:
     return ";".join([f"FREQ={freq}", *(part for part, chance in options.items() if rng.random() < chance)])
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("freq", FREQUENCIES)
 def test_random_rules_agree_with_dateutil(freq):
     rng, silent = random.Random(freq), 0

@@ -32,6 +32,7 @@ def test_durations_can_be_strings():
     assert every("30s", jitter="5s") == every(30, jitter=5)
 
 
+@pytest.mark.tier("rest")
 @given(st.datetimes(min_value=EARLIEST, max_value=LATEST, timezones=st.timezones()))
 def test_an_instant_survives_json(instant):
     assert when_from_json(at(instant).to_json()) == at(instant)

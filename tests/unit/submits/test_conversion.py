@@ -148,6 +148,7 @@ def test_a_datetime_keeps_its_instant_in_the_hour_that_occurs_twice():
 offsets = st.integers(-1439, 1439).map(lambda minutes: timezone(timedelta(minutes=minutes)))
 
 
+@pytest.mark.tier("rest")
 @given(
     st.one_of(
         *(

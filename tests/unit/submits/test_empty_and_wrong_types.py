@@ -257,6 +257,7 @@ MAY_BE_EMPTY = {
 }
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
 def test_each_option_and_argument_refuses_an_empty_value(words, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
@@ -383,6 +384,7 @@ def test_a_command_cannot_bring_the_checksum_that_vouches_for_a_pickle(member):
         amqp.job_of(command, {"fail": HandlerRow("fail", "shop", "shop", fail.schema)})
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("window", [None, "5m"])
 def test_a_schedule_whose_jitter_is_none_survives_missed_ticks(window):
     shop = App("shop")

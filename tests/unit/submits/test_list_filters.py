@@ -20,6 +20,8 @@ from typer.testing import CliRunner
 
 from tests.typecheck import mypy
 
+pytestmark = pytest.mark.tier("rest")
+
 app = App("shop")
 
 
@@ -200,7 +202,6 @@ def test_a_cancel_with_a_doubtful_selection_is_refused(box, which, error):
     assert len(list(box.client.jobs())) == 5
 
 
-@pytest.mark.tier("rest")
 @pytest.mark.parametrize("which", [{"day": "2026-01-01"}, {"page": 20}], ids=["export", "list"])
 def test_the_work_of_sqlite_for_a_page_of_history_does_not_grow_with_history(which, monkeypatch):
     monkeypatch.setattr(reading, "PAGE", 20)
@@ -226,7 +227,6 @@ def test_the_work_of_sqlite_for_a_page_of_history_does_not_grow_with_history(whi
     assert 0 < work[1] < 1.5 * work[0]
 
 
-@pytest.mark.tier("rest")
 def test_mypy_finds_a_misspelled_policy_filter_and_key(tmp_path):
     lines = [
         "from rota import Client, cron, every",

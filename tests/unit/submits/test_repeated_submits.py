@@ -8,6 +8,8 @@ import pytest
 from rota import App, Client, Conflict, Context, NoRetry, NotFound, Retry, Snooze, Submission, after, at
 from rota.testing import Sandbox
 
+pytestmark = pytest.mark.tier("rest")
+
 LATER = after("300d")
 
 

@@ -93,6 +93,7 @@ def test_recursive_arguments_are_rejected():
         args_text({"a": value})
 
 
+@pytest.mark.tier("rest")
 @given(st.recursive(st.none() | st.booleans() | st.integers(-(2**70), 2**70) | st.text(), st.lists, max_leaves=20))
 def test_any_json_value_is_either_accepted_or_a_usage_error(value):
     with contextlib.suppress(UsageError):

@@ -55,6 +55,7 @@ def run(sandbox, function, returns=Any):
     return job
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(
     ("returns", "value", "expected"),
     [

@@ -186,6 +186,7 @@ def test_a_worker_without_the_key_leaves_the_job_to_others(app, use, use_keys):
         assert sandbox.client.wait(job, 0) == len(TEXT)
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(
     ("args", "why"),
     [

@@ -134,6 +134,7 @@ def test_a_field_that_its_serializer_makes_small_passes():
 SCALARS = st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False) | st.text()
 
 
+@pytest.mark.tier("rest")
 @given(st.recursive(SCALARS, lambda inner: st.lists(inner) | st.dictionaries(st.text(), inner), max_leaves=6))
 def test_the_least_size_is_never_above_the_size(part):
     value = [part, part]

@@ -19,6 +19,8 @@ from rota.testing import Sandbox
 
 from tests import forks
 
+pytestmark = pytest.mark.tier("rest")
+
 request_id = ContextVar("request_id", default=None)
 
 

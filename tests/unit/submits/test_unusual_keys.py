@@ -11,6 +11,8 @@ from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
 from typer.testing import CliRunner
 
+pytestmark = pytest.mark.tier("rest")
+
 CALL = Call("send", {}, "mail")
 KEYS = {
     "address": "remind:user@example.com",

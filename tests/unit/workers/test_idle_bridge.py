@@ -40,6 +40,7 @@ def test_a_schedule_that_has_run_does_not_hide_why_the_worker_is_idle(monkeypatc
     assert says in line.partition("Of job")[2]
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(
     ("tick_is", "has_task"), [("paused", True), ("paused", False), ("too late", True), ("too late", False)]
 )

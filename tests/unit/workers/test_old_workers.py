@@ -11,6 +11,8 @@ from pydantic import AliasChoices, BaseModel, Field, computed_field
 from rota import App, Call, Retry
 from rota.testing import Sandbox
 
+pytestmark = pytest.mark.tier("rest")
+
 
 class Kind(Enum):
     MAIL = 1
@@ -41,7 +43,6 @@ def send(invoice: int, kind: Kind = Kind.MAIL, tone: Literal["dry"] = "dry", mor
 async def asend(invoice: int): ...
 
 
-@pytest.mark.tier("rest")
 @pytest.mark.parametrize(
     ("handler", "args", "named"),
     [
@@ -66,7 +67,6 @@ def test_a_run_with_an_unknown_argument_waits_for_an_hour_and_spends_no_attempt(
     assert len(dead["errors"]) == 2
 
 
-@pytest.mark.tier("rest")
 def test_the_hour_counts_from_the_first_worker_and_again_after_a_redrive():
     with Sandbox(app) as sandbox:
         job = sandbox.client.submit(Call("send", {"invoice": 1, "language": "de"}, "shop"))

@@ -558,6 +558,7 @@ def test_stored_arguments_with_text_after_the_object_are_rejected():
 # The log of a run that has failed.
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("answer", ["stored", "stored earlier", "superseded"])
 async def test_a_run_is_logged_as_dead_only_if_the_store_has_that_end(caplog, answer):
     bench, error = Bench(), NoRetry("never")
@@ -580,6 +581,7 @@ async def test_an_error_without_a_text_does_not_stop_the_ends_of_its_batch():
     assert [end.kind for _, end in bench.pipeline._outbox] == ["retry"]
 
 
+@pytest.mark.tier("rest")
 async def test_a_run_that_began_ahead_and_finds_no_thread_is_handed_back_because_it_may_be_paused():
     bench = Bench()
     bench.pipeline.slots.fill([a_delivered_attempt() for _ in range(4)])

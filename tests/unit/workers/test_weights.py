@@ -183,6 +183,7 @@ def test_a_bad_weight_in_the_settings_is_refused(weight):
         Settings(queues=(f"urgent:{weight}",))
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(
     ("queues", "declared", "message"),
     [

@@ -125,6 +125,7 @@ def test_retired_processes_do_not_pile_up(caplog):
     assert supervised.successor is not None
 
 
+@pytest.mark.tier("rest")
 def test_processes_share_their_locks_on_a_python_without_memfd_create(monkeypatch):
     monkeypatch.delattr("os.memfd_create", raising=False)
     with Locks.for_children().file as file:
