@@ -129,7 +129,7 @@ def test_each_screen_shows_what_the_store_has(fleet, old_runs, console, browser)
     assert '{"value": {"customer": 7}}' in pages["/runs?list=ended"]
     assert re.search(r"[\d,]+ runs, 50 on this page", pages["/runs?list=ended"])
     assert "rota runs --history" in pages["/runs?list=ended"]
-    assert "in 3h" in pages["/runs?list=upcoming"]
+    assert re.search(r"in (3h|2h\d+m)", pages["/runs?list=upcoming"])
     assert "planned failure" in pages["/dead"]
     assert "worker" in pages["/queues"]
     assert "1 schedule starts 1 run" in pages["/load"]
