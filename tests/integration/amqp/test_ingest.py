@@ -651,7 +651,6 @@ def dead_letter(service, body, reason):
     service.channel.basic_publish("", "rota.dead", body, pika.BasicProperties(headers={"x-death": [death]}))
 
 
-@pytest.mark.tier("core")
 @pytest.mark.parametrize(
     ("reason", "older", "ready"), [("delivery_limit", 0, 1), ("expired", 0, 1), ("rejected", 0, 0), ("expired", -1, 0)]
 )

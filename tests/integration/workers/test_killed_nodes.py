@@ -97,7 +97,6 @@ def test_no_effect_is_lost_when_the_broker_crashes_and_restarts(store_url, node,
         assert fleet.value("select count(*) from demo_effect") == 900
 
 
-@pytest.mark.tier("core")
 def test_each_process_of_a_worker_is_a_node_and_none_outlives_its_parent(fleet):
     parent = fleet.start("worker", "--processes", "2")
     workers = "select count(*) from rota.member where kind = 'worker' and state = 'live'"

@@ -8,8 +8,6 @@ from rota import Client, Submission
 from tests.integration.conftest import fleet_on
 from tests.waiting import BOUND
 
-pytestmark = pytest.mark.tier("core")
-
 APP = """
 import time
 from rota import App, Limit
