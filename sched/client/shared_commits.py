@@ -53,7 +53,7 @@ class SharedCommits:
     def accepts(self, job: NewJob) -> bool:
         """Whether a job may share a commit, which it may only if it cannot block the other jobs.
 
-        For example, a user's open transaction may have locked the job's job key. And a submit from a handler
+        For example, a user's open transaction may have locked the job key. And a submit from a handler
         may have to wait for a free connection of its worker.
         """
         simple = isinstance(job.when, Once) and job.on_conflict == "refuse" and not job.needs and len(job.args) <= LARGE

@@ -1,6 +1,6 @@
 """Decides which requests a tenant's client may make (`Client.for_tenant`). It refuses each request that is not listed here.
 
-A request is safe if it reaches jobs only through `find_job` and the methods of `sched/store/common/tenant_store.py`, or if it takes
+A request for jobs is safe if it reaches them only through `find_job` and the methods of `sched/store/common/tenant_store.py`, or if it takes
 the tenant as a keyword. tests/store/submits/test_tenant_client.py needs a case for each public method.
 """
 

@@ -136,10 +136,10 @@ def _exists(job_id: str, runs: sa.ColumnElement[bool]) -> Queries[bool]:
 
 
 def key_of(job: NewJob) -> str | None:
-    """The id of a job's job key."""
+    """The id of a job key."""
     return None if job.key is None else t.key_id(job.key, job.scope, job.tenant)
 
 
 def guard_of(job: NewJob) -> str:
-    """The id that a job's job key has without a tenant."""
+    """The id that a job key has without a tenant."""
     return t.key_id(str(job.key), job.scope)
