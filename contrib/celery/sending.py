@@ -1,6 +1,6 @@
 """Stores Celery's messages as jobs.
 
-A job's job key is the id of its task, so that `revoke` and `rota show` find the job. Celery lets several
+A task's id is its job key, so that `revoke` and `rota show` find the job. Celery lets several
 messages have the same id. If the job with that key is still alive, the next job gets the key `ID#2`, and so on.
 """
 
