@@ -32,6 +32,7 @@ LATIN = "character set latin1"
 
 
 @pytest.mark.tier("repeat")
+@pytest.mark.timeout(1800)  # it takes seven minutes on two cores that run other tests, too
 def test_every_tick_ends_exactly_once(new_cluster):
     machine.test_every_tick_ends_exactly_once(new_cluster)
 
