@@ -64,8 +64,9 @@ def script(kind, url):
     else:
         command = ["pg_dump", "--inserts", "--no-owner", "--no-privileges", url]
     text = subprocess.check_output(command, text=True)
-    # Only the programs' own clients understand their commands, and the comments only repeat the statements.
-    return re.sub(r"(?m)^(\\\w+ .*|/\*M?!999999.*|--( (Name|Data|Dumped|PostgreSQL)\b.*)?)?\n", "", text)
+    # Only the programs' own clients understand their commands, and the comments only repeat the statements. Other empty lines
+    # stay, because they can be part of a function or a value.
+    return re.sub(r"(?m)^\n*(\\\w+ .*|/\*M?!999999.*|--( (Name|Data|Dumped|PostgreSQL)\b.*)?)\n+", "", text)
 
 
 def main(version):

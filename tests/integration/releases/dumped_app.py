@@ -77,6 +77,11 @@ def fill(client):
         reach("sleeping", waits.call(), "sleeping")
         reach("dead", fails.call(), "first in line", order_key="line")
         client.submit(echo.call(value="second"), key="second in line", order_key="line")
+    if hasattr(rota, "Calendar"):
+        acme = client.for_tenant("acme")
+        acme.set_calendar("office", closed=["2090-03-01"])
+        monthly = rota.rrule("FREQ=MONTHLY;BYMONTHDAY=1", start=FAR, calendar="office", roll="next")
+        acme.submit(echo.call(value="payroll"), monthly, name="payroll", deadline="1h")
     for overlap, misfire in (("buffer_one", "run_earliest"), ("buffer_all", "run_all")):
         try:
             when = rota.every(0.5, overlap=overlap, misfire=misfire, max_runs=TICKS)

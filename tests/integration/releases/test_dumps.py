@@ -4,6 +4,7 @@ import os
 import re
 import sqlite3
 from contextlib import ExitStack, closing
+from datetime import timedelta
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -22,8 +23,8 @@ from tests.waiting import BOUND, read_log, until
 
 HERE = Path(__file__).parent
 DUMPS = sorted(path.stem for path in HERE.glob("dumps/*.sql"))
-FOR_CI = {"0.0.0-postgres", "0.1.0-sqlite", *DUMPS[-3:]}
-"""The oldest dumps pass through all migrations, and the newest are those that most users have."""
+FOR_CI = {"0.0.0-postgres", "0.1.0-sqlite", *DUMPS[-6:]}
+"""The oldest dumps pass through all migrations, and those of the last two releases are what most users have."""
 
 
 @pytest.fixture
@@ -85,6 +86,10 @@ def test_the_store_of_a_release_migrates_and_its_jobs_run(restored, broker_url, 
         assert client.submit(echo.call(value=TEXT), at(FAR), key="far").duplicate
         assert client.get("nightly").job["next_run_at"] == "2028-02-29T01:30:00.000000Z"
         assert (client.get("paused").job["paused_reason"], client.get("dead").dead[0]["tenant"]) == ("wait", "acme")
+        if release >= "0.8.0":
+            acme = client.for_tenant("acme")
+            assert acme.next_ticks("payroll", 1) == [FAR + timedelta(days=1)]  # its calendar closes the first day
+            assert acme.get("payroll").job["policy"]["deadline"] == 3600
         client.retry("retrying")  # before a scheduler can start it: its delay may be over by now
 
         output = stack.enter_context(log.open("ab"))
